@@ -132,7 +132,7 @@ class JobModules:
             code=program_code([*self._names, *(module.__name__ for module in loaded.values())]),
         )
 
-    def describe(self, name: str, keys: Sequence[str]) -> dict[str, Any]:
+    def describe(self, name: str, keys: Sequence[str], *, has_parameters: bool = False) -> dict[str, Any]:
         """Return the fields of `execution.interfaces.ImportedModule`. `keys` are the keys of a job in jobs.toml."""
         if name in self._problems:
             return {"module": name, **self._problems[name]}
@@ -142,6 +142,8 @@ class JobModules:
             document = class_loader.document_of(module, name, keys, failed=failed, runs_here=self._runs_here)
         except Exception as error:  # noqa: BLE001 - an attribute of a job may be code of the application
             return {"module": name, **class_loader.import_problem(error)}
+        if not has_parameters:
+            document.pop("parameters", None)
         return {"module": name, "document": document}
 
     def find(self, target: str) -> type[Job] | None:

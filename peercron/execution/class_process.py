@@ -321,9 +321,8 @@ def _do_work(assignment: dict[str, Any], shepherd: ShepherdSocket, term: TermSig
 
 def _scan(work: dict[str, Any], shepherd: ShepherdSocket) -> None:
     """Write a file for the node, with the jobs that each module defines. See `interfaces.ImportedModule`."""
-    text = json.dumps(
-        [{"module": module, **_import_jobs(module, work.get("remarks", False))} for module in work["scan"]]
-    ).encode()
+    asked = work.get("remarks", False), work.get("parameters", False)
+    text = json.dumps([{"module": module, **_import_jobs(module, *asked)} for module in work["scan"]]).encode()
     if len(text) > IMPORT_BYTES_MAX:
         shepherd.send(failed=f"the job definitions take {len(text)} bytes; at most {IMPORT_BYTES_MAX} are allowed")
         sys.exit(FAILED)
@@ -331,14 +330,15 @@ def _scan(work: dict[str, Any], shepherd: ShepherdSocket) -> None:
         file.write(text)
 
 
-def _import_jobs(module: str, has_remarks: bool = True) -> dict[str, Any]:
-    """Import a module, and return {"document": its jobs}. A node of release 0.5.0 refuses remarks, and asks for none.
+def _import_jobs(module: str, has_remarks: bool = True, has_parameters: bool = True) -> dict[str, Any]:
+    """Import a module, and return {"document": its jobs}. An older node refuses the keys that it does not ask for.
 
     If that fails, return a dict with the key "problem", and for some errors also "traceback".
     """
     try:
         document = class_loader.document(module)
-        unknown = () if has_remarks else ("warnings", "outside")
+        unknown: tuple[str, ...] = () if has_remarks else ("warnings", "outside")
+        unknown += () if has_parameters else ("parameters",)
         return {"document": {key: value for key, value in document.items() if key not in unknown}}
     except (Exception, SystemExit) as error:  # noqa: BLE001 - whatever the module raised is why it failed
         return class_loader.import_problem(error)

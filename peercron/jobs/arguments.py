@@ -97,6 +97,11 @@ class Parameters:
         wants_context = untyped is not None and (untyped is self._rest or untyped.name == "context")
         return self.lacks(name, ()) or self._more is not None or len(self._open) < len(self._all) or wants_context
 
+    def names(self) -> list[str]:
+        """Return the parameters that a param of their name fills. One that is used as the context is left out."""
+        context = self._untyped.name if self._untyped and self._reads_context(self._untyped.name) else ""
+        return [name for name in self._open if self.lacks(name, ()) and name != context]
+
     def is_given(self, name: str, args: Sequence[object], named: Mapping[str, object]) -> bool:
         """Return whether these arguments have a value for the parameter of this name."""
         return any(each == name for _, each, _ in self._pairs(args, named))
@@ -243,6 +248,7 @@ class Parameters:
         is_call, (fields, params) = ctx.facts.is_call, _fields_and_params(ctx)
         given = self._wanted(params, ctx.facts.inherited_params) | fields
         self._check_element(ctx, given)
+        self._check_taken(ctx, params)
         if self._gets_only_context(ctx, given):
             return [ctx], {}
         if ctx.facts.item_too_long and len(self._open) == len(self._all):
@@ -298,6 +304,20 @@ class Parameters:
                     f"its run has begun with another for_each; {advice}"
                 )
 
+    def _check_taken(self, ctx: Any, params: Mapping[str, str]) -> None:
+        """Raise ArgumentError if the step took a param of its flow when that began, and this code would not get it."""
+        for name in ctx.facts.taken_params:
+            if self._more is None and not self.lacks(name, ()):
+                what, advice = self._shown(), "keep a removed or renamed parameter while such flows wait"
+            elif name not in params and name not in ctx.params:
+                what, advice = f"the declared params of {self._name}", "keep it declared while such flows wait"
+            else:
+                continue
+            raise ArgumentError(
+                f"the flow has the param {name}, and does not fit {what}: "
+                f"the step took it when the flow began; {advice}, and retry the flow"
+            )
+
     def _element(self, parameter: Parameter, name: str, value: object) -> object:
         """Convert the element of a part like the argument of a call. A number also fits a parameter for text."""
         self._warn_of_text(parameter, value)
@@ -351,7 +371,10 @@ class Parameters:
         if is_inherited and untyped.name in _NAMES_OF_CONTEXT:
             return True
         is_step = is_inherited or self._own_element is not None
-        return is_step and not _OF_CONTEXT.isdisjoint(attributes_read(self._function, untyped.name))
+        return is_step and self._reads_context(untyped.name)
+
+    def _reads_context(self, name: str) -> bool:
+        return not _OF_CONTEXT.isdisjoint(attributes_read(self._function, name))
 
     def _check_surplus(self, ctx: Any, args: Sequence[object], given: Mapping[str, object]) -> None:
         """Raise ArgumentError if an argument of a call has no parameter.

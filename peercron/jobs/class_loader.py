@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from types import ModuleType
 from typing import Any
 
+from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_MAX
 from peercron.errors import ConfigError, Problem
 from peercron.jobs import registry
 from peercron.jobs.class_keys import job_keys as job_keys
@@ -92,18 +93,26 @@ def document_of(
     For `keys`, see `job_keys`. `failed` has the modules of a package that cannot be imported, each with the reason.
     `runs_here` returns whether this process runs a job, so that no other has to find it.
     """
-    tables = []
+    tables, parameters = [], dict[str, list[str]]()
     for kind in job_classes(module):
         try:
             tables.append(job_table(kind, keys, runs_here=runs_here(kind)))
+            parameters |= {registry.target_of(kind): names} if (names := parameters_of(kind)) else {}
         except ConfigError as error:
             namespace, reason = (
                 registry.key_of(kind).partition("/")[0],
                 "; ".join(each.message for each in error.problems),
             )
-            names = {"name": str(name_of(kind)), "namespace": namespace, "class": registry.target_of(kind)}
-            tables.append(names | {"refused": reason})
-    return {"version": 1, "owner": f"import:{name}", "jobs": tables} | ({"failed": failed} if failed else {})
+            table = {"name": str(name_of(kind)), "namespace": namespace, "class": registry.target_of(kind)}
+            tables.append(table | {"refused": reason})
+    further = {key: value for key, value in (("failed", failed), ("parameters", parameters)) if value}
+    return {"version": 1, "owner": f"import:{name}", "jobs": tables} | further
+
+
+def parameters_of(kind: type[Job]) -> list[str]:
+    """Return the parameters of a job's function that params fill. A class has none."""
+    names = vars(kind)["_parameters"].names() if "_keywords" in vars(kind) else ()
+    return [name for name in names if len(name) <= NAME_LENGTH_MAX][:PARAMS_MAX]
 
 
 def import_problem(error: BaseException) -> dict[str, str]:

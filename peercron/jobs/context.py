@@ -98,6 +98,8 @@ class Facts:
     inherited_params: tuple[str, ...] = ()
     #: With `for_each`: its param, with the element as the list had it. `params` has the element as text.
     typed_params: Mapping[str, JsonValue] = field(default_factory=dict)
+    #: The params of the flow that the job's function took when the flow began.
+    taken_params: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         if self.slot_local is _NOT_GIVEN:
@@ -130,6 +132,7 @@ class _FactsAsAttributes:
     headers: Mapping[str, str]
     inherited_params: tuple[str, ...]
     typed_params: Mapping[str, JsonValue]
+    taken_params: tuple[str, ...]
     #: Writes to the output of the attempt.
     log: logging.Logger
 

@@ -27,7 +27,13 @@ from peercron.errors import ConfigError, ProposalError, Refused
 from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.formats.jobspec.concurrency_notes import concurrency_warnings
 from peercron.formats.jobspec.parse import JobsDocument
-from peercron.node.module_documents import ModuleJobs, read_module, without_refused
+from peercron.node.module_documents import (
+    ModuleJobs,
+    declared_parameters,
+    has_new_parameters,
+    read_module,
+    without_refused,
+)
 from peercron.node.module_import_problems import ImportProblems
 from peercron.node.pools_from_modules import changed_pools, pool_warnings, without_contradictions
 from peercron.system.telemetry.recent_warnings import PROBLEMS
@@ -210,7 +216,7 @@ class JobImports:
         siblings = {f"import:{module}" for module in self._imported}
 
         def wanted(state: ClusterState) -> ApplyJobs | None:
-            return import_command(state, jobs.document, jobs.kept, siblings.__contains__)
+            return import_command(state, jobs.document, jobs.kept, siblings.__contains__, jobs.parameters)
 
         def accepted(state: ClusterState) -> ApplyJobs | None:
             refusals.clear()
@@ -271,21 +277,31 @@ def import_command(
     document: JobsDocument,
     kept: Collection[str] = (),
     is_sibling: Callable[[str], bool] = lambda _: False,
+    parameters: Mapping[str, Sequence[str]] | None = None,
 ) -> ApplyJobs | None:
     """Return the command that makes the jobs of `document.owner` match the document, or None if they match already.
 
-    The jobs with the keys in `kept` are not deleted. For `is_sibling`, see `changed_pools`.
+    The jobs with the keys in `kept` are not deleted. For `is_sibling`, see `changed_pools`. `parameters` are those
+    of the functions, by "module:name".
     """
     owned = {job.key: job.definition for job in state.jobs.values() if job.definition.owner == document.owner}
     skipped = skipped_jobs(state, document)
     specs = [spec for spec in document.specs if spec.key not in skipped]
     definitions = {key: owned[key] for key in kept if key in owned} | {spec.key: spec.definition for spec in specs}
     pools = tuple(changed_pools(state, document, skipped, is_sibling))
-    if definitions == owned and not pools:
+    declared = declared_parameters(state, specs, parameters or {})
+    if definitions == owned and not pools and not has_new_parameters(state, declared):
         return None
     # An import sets `paused` only for new jobs. After that, operators pause and resume them.
     paused = tuple((spec.key, spec.paused) for spec in specs if spec.paused is not None and spec.key not in owned)
-    return ApplyJobs(tuple(definitions.values()), document.owner, paused=paused, resources=pools, take_over=bool(pools))
+    return ApplyJobs(
+        tuple(definitions.values()),
+        document.owner,
+        paused=paused,
+        resources=pools,
+        take_over=bool(pools),
+        parameters=declared,
+    )
 
 
 def skipped_jobs(state: ClusterState, document: JobsDocument) -> dict[str, str]:

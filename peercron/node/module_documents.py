@@ -5,21 +5,24 @@ The document of a module is the content of a jobs.toml, with these further keys:
 - "refused", in the table of a job: why its class is no valid job.
 - "pool", in the table of a job, may declare the pool; see `formats.jobspec.declared_pools`.
 - "failed": the modules of a package that cannot be imported, each with the reason.
+- "parameters": "module:name" -> the parameters of that function, if it has any.
 - "warnings": sentences about code that does not do what it seems to do.
 - "outside": key -> "module:name" of the decorated functions in other modules.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from peercron.core import rules
 from peercron.core.apply.jobs import checks_of_file
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.jobs import Definition
 from peercron.core.model.resources import DeclaredPool
+from peercron.core.placement.missing_job_classes import target_of
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace as replace_row
 from peercron.core.validation.jobs import flaw
@@ -27,7 +30,7 @@ from peercron.errors import ConfigError
 from peercron.formats.jobspec.declared_pools import split_pool
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec, read_document, read_job
 
-_FURTHER_KEYS: Final = ("failed", "warnings", "outside")
+_FURTHER_KEYS: Final = ("failed", "parameters", "warnings", "outside")
 
 
 @dataclass(slots=True)
@@ -37,6 +40,8 @@ class ModuleJobs:
     document: JobsDocument
     #: Module of a package -> why it cannot be imported.
     failed: Mapping[str, str]
+    #: "module:name" -> the parameters of that function.
+    parameters: Mapping[str, Sequence[str]] = field(default_factory=dict)
     refusals: list[str] = field(default_factory=list)
     #: Keys of the jobs that keep their earlier version, because the new one is refused or unknown.
     kept: set[str] = field(default_factory=set)
@@ -48,7 +53,7 @@ def read_module(document: Mapping[str, Any], owned: Mapping[str, str]) -> Module
     `owned`: key -> "module:name" of the jobs that the module has in the cluster.
     """
     head = {key: value for key, value in document.items() if key not in (*_FURTHER_KEYS, "jobs")}
-    found = ModuleJobs(read_document(head, may_move=False), document.get("failed", {}))
+    found = ModuleJobs(read_document(head, may_move=False), document.get("failed", {}), document.get("parameters", {}))
     specs: dict[str, tuple[JobSpec, str]] = {}
     refused = set()
     pools: dict[str, DeclaredPool] = {}
@@ -118,6 +123,27 @@ def without_refused(state: ClusterState, command: ApplyJobs, refusals: dict[str,
     paused = tuple((key, is_paused) for key, is_paused in command.paused if key in accepted)
     used = {each.pool for key, each in wanted.items() if accepted.get(key) == each}
     pools = tuple(each for each in command.resources if each.name in used)
-    if accepted == present and not pools:
+    parameters = tuple((key, names) for key, names in command.parameters if accepted.get(key) == wanted[key])
+    if accepted == present and not pools and not has_new_parameters(state, parameters):
         return None
-    return replace_row(command, definitions=tuple(accepted.values()), paused=paused, resources=pools)
+    definitions = tuple(accepted.values())
+    return replace_row(command, definitions=definitions, paused=paused, resources=pools, parameters=parameters)
+
+
+def declared_parameters(
+    state: ClusterState, specs: Iterable[JobSpec], of_functions: Mapping[str, Sequence[str]]
+) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return `ApplyJobs.parameters` for these jobs. `of_functions` are the parameters by "module:name"."""
+    if state.level not in rules.DECLARED_PARAMETERS:
+        return ()
+    pairs = [(spec.key, tuple(of_functions.get(target_of(spec.definition), ()))) for spec in specs]
+    return tuple((key, names) for key, names in pairs if names or _present_parameters(state, key))
+
+
+def has_new_parameters(state: ClusterState, parameters: Iterable[tuple[str, tuple[str, ...]]]) -> bool:
+    """Return whether the cluster has other parameters for one of these jobs."""
+    return any(names != _present_parameters(state, key) for key, names in parameters)
+
+
+def _present_parameters(state: ClusterState, key: str) -> tuple[str, ...]:
+    return state.jobs[state.job_uids[key]].parameters if key in state.job_uids else ()

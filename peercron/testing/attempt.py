@@ -19,6 +19,7 @@ from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
 from peercron.core.queries.flows.elements import params_with_element, typed_params_json
 from peercron.core.queries.flows.signature_defaults import variables_for_report
 from peercron.core.queries.flows.step_results import earlier_results, variables_for_python
+from peercron.core.queries.flows.taken_params import taken_names
 from peercron.core.queries.queues.call_retries import progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import item_facts
@@ -62,6 +63,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         params=dict(params_with_element(state, run)),
         inherited_params=inherited_names(state, run, start.definition),
         typed_params=json.loads(typed_params_json(state, run) or "{}"),
+        taken_params=taken_names(state, run),
         deadline=now + timedelta(milliseconds=timeout_ms) if timeout_ms else None,
         shard_index=run.shard if is_shard else 0,
         shard_count=run.shards if is_shard else 1,

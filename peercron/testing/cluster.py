@@ -18,7 +18,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refused, Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.external_triggers import CallHook
-from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.jobs import ApplyJobs, PutJob
 from peercron.core.commands.leases import ExpireLease
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.pools import SetPool
@@ -394,6 +394,9 @@ class LocalCluster:
         if present is not None and (other := getattr(present.definition.task, "target", target)) != target:
             raise ValueError(f"{other} and {target} are both the job {spec.key}: give one of them another name")
         self._do(PutJob(replace(spec.definition, workers=()), paused=spec.paused))
+        stored, names = self.state.jobs[self.state.job_uids[spec.key]], tuple(class_loader.parameters_of(kind))
+        if names != stored.parameters:
+            self._do(ApplyJobs((stored.definition,), parameters=((spec.key, names),)))
         if pool is not None and pool.name not in self.state.pools:
             self._do(SetPool(pool.name, pool.size, rate=pool.rate))
         return table

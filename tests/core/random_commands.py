@@ -292,6 +292,8 @@ def _apply(dice: Random, state: ClusterState) -> Command:
     command = ApplyJobs(definitions, dice.choice((None, "file")), dice.choice((False, False, True)), paused)
     if state.level >= 6:
         command = replace(command, is_file=state.index % 4 > 0, take_over=state.index % 4 == 1)
+    if state.level >= 7 and state.index % 3 == 0:
+        command = replace(command, parameters=tuple((each.key, ("day", "db")) for each in definitions))
     if (own := _dice_of_level_5(state)) is None:
         return command
     return replace(command, **_file_fields(own, state, definitions, paused), **_more_owners(own))

@@ -81,7 +81,8 @@ def test_the_application_determines_how_its_job_ended(
 
 def test_a_result_that_is_not_json_is_dropped() -> None:
     assert result_of({"rows": 5}, {"results": {}}) == ('{"rows":5}', "")
-    assert result_of({"rows": {1}}, {"results": {}}) == ("", "Object of type set is not JSON serializable")
+    result, why = result_of({"rows": object()}, {"results": {}})
+    assert (result, "object" in why) == ("", True)
 
 
 @pytest.mark.parametrize(
@@ -202,10 +203,17 @@ def test_a_job_has_the_time_zone_that_it_sets(monkeypatch: pytest.MonkeyPatch, t
     assert (tmp_path / "found").read_text() == "[]"
 
 
-@pytest.mark.parametrize(("asked", "keys"), [({}, ["jobs"]), ({"remarks": True}, ["jobs", "warnings", "outside"])])
+@pytest.mark.parametrize(
+    ("asked", "keys"),
+    [
+        ({}, ["jobs"]),
+        ({"remarks": True}, ["jobs", "warnings", "outside"]),
+        ({"parameters": True}, ["jobs", "parameters"]),
+    ],
+)
 def test_only_a_node_that_asks_gets_remarks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, asked, keys) -> None:
     """A node of 0.5.0 may run over upgraded files. It would refuse a module whose document has unknown keys."""
-    document = {"jobs": [], "warnings": ["a"], "outside": {"b": "c"}}
+    document = {"jobs": [], "warnings": ["a"], "outside": {"b": "c"}, "parameters": {"c": ["d"]}}
     monkeypatch.setattr(class_process.class_loader, "document", lambda _: document)
     class_process._scan({"scan": ["a"], "into": str(tmp_path / "found"), **asked}, FakeSocket())
     assert list(json.loads((tmp_path / "found").read_text())[0]["document"]) == keys

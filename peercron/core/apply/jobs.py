@@ -54,7 +54,7 @@ from peercron.core.apply.runs import (
     update_waiting_runs,
 )
 from peercron.core.apply.shards import shards_to_repeat
-from peercron.core.apply.signature_defaults import without_outdated_defaults
+from peercron.core.apply.signature_defaults import declare_parameters, without_outdated_signature
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PauseJob, PutJob, ResumeJob, RollBackJob
@@ -225,7 +225,7 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
     if moves:
         move_keys(state, moves)
     changed, paused, statuses = len(pruned), dict(command.paused), dict(command.statuses)
-    staying, returnable = len(state.jobs), len(state.returnable_jobs)
+    staying, returnable, parameters = len(state.jobs), len(state.returnable_jobs), dict(command.parameters)
     for at, (key, definition) in enumerate(wanted.items()):
         before = find(state, key)
         present = before or _returned(state, definition, is_applied=True)
@@ -238,6 +238,8 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
         if before is None and definition.owner.startswith(CRONTAB_OWNER):
             _detach_pause_from_file(state, job.uid)
         changed += _is_changed(before, state.jobs[job.uid])
+        if key in parameters:
+            declare_parameters(state, job.uid, parameters[key])
     if len(state.returnable_jobs) < returnable:
         restore_job_order(state, staying)
     if pruned:
@@ -550,7 +552,7 @@ def _edit(
     targets = former_targets(state, present, definition)
     job = replace(job, revision=state.index, updated_ms=state.now_ms, former_targets=targets)
     job = revisions.as_next_revision(state, present, job, is_applied=is_applied, restored=restored)
-    job = without_outdated_defaults(state, job, present.definition)
+    job = without_outdated_signature(state, job, present.definition)
     state.jobs[job.uid] = job
     if definition.namespace != present.definition.namespace:
         leave_namespace(state, present)

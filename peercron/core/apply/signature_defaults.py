@@ -1,4 +1,4 @@
-"""Records the defaults in the signature of a job's function; see `queries.flows.signature_defaults`."""
+"""Records the signature of a job's function; see `queries.flows.signature_defaults` and `taken_params` there."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands.runs import ReportDefaults
+from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_MAX
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.params import Params, flaw
 from peercron.core.placement.missing_job_classes import target_of
@@ -32,9 +33,23 @@ def report_defaults(state: ClusterState, command: ReportDefaults) -> Verdict:
     return Done(state.index)
 
 
-def without_outdated_defaults(state: ClusterState, job: Job, before: Definition) -> Job:
-    """Return an edited job without the defaults of a function that it no longer has."""
-    return job if target_of(job.definition) == target_of(before) else _with_defaults(state, job, (), ())
+def declare_parameters(state: ClusterState, uid: str, names: tuple[str, ...]) -> None:
+    """Record the parameters of a job's function. A longer name than NAME_LENGTH_MAX is no param's."""
+    kept = tuple([name for name in names if len(name) <= NAME_LENGTH_MAX][:PARAMS_MAX])
+    if kept != state.jobs[uid].parameters:
+        state.jobs[uid] = replace(state.jobs[uid], parameters=kept)
+        state.touch(uid)
+
+
+def without_outdated_signature(state: ClusterState, job: Job, before: Definition) -> Job:
+    """Return an edited job without the signature of a function that it no longer has.
+
+    It also loses its parameters to a new owner, because the import of the old one no longer keeps them up to date.
+    """
+    is_same = target_of(job.definition) == target_of(before)
+    if job.parameters and not (is_same and job.definition.owner == before.owner):
+        job = replace(job, parameters=())
+    return job if is_same else _with_defaults(state, job, (), ())
 
 
 def _with_defaults(state: ClusterState, job: Job, params: Params, other_names: tuple[str, ...]) -> Job:

@@ -81,6 +81,8 @@ class ApplyJobs(Command):
     take_over: bool = since(6, default=False)
     #: Jobs are pruned only in these namespaces. None: in all.
     prune_namespaces: tuple[str, ...] | None = since(6, default=None)
+    #: Pairs of (key in `definitions`, `Job.parameters`). Others keep theirs, unless their function or owner changes.
+    parameters: tuple[tuple[str, tuple[str, ...]], ...] = since(7, default=())
 
 
 @command("stage_jobs", since=3, is_data=True)

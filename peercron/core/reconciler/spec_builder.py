@@ -16,6 +16,7 @@ from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.flows.elements import params_with_element, typed_params_json
 from peercron.core.queries.flows.signature_defaults import variables_for_report
 from peercron.core.queries.flows.step_results import EarlierResults, earlier_results, variables_for_python
+from peercron.core.queries.flows.taken_params import taken_names
 from peercron.core.queries.queues.call_retries import progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import with_item
@@ -61,10 +62,8 @@ def build_spec(
     }
     if isinstance(task, HttpTask) and not task.sends_token:
         del env["PEERCRON_TOKEN"]  # here, so that a worker of any release has none to send
-    if isinstance(task, ClassTask) and (inherited := inherited_names(state, run, definition)):
-        env["PEERCRON_INHERITED_PARAMS"] = " ".join(inherited)
-    if isinstance(task, ClassTask) and (typed := typed_params_json(state, run)):
-        env["PEERCRON_TYPED_PARAMS"] = typed
+    if isinstance(task, ClassTask):
+        env |= _variables_for_arguments(state, run, definition)
     return AttemptSpec(
         run_id=run.id,
         token=attempt.token,
@@ -88,6 +87,15 @@ def build_spec(
         output_bytes_max=_output_bytes_max(definition.keep),
         has_rate=definition.pool in state.pool_rates,
     )
+
+
+def _variables_for_arguments(state: ClusterState, run: Run, definition: Definition) -> dict[str, str]:
+    variables = {
+        "PEERCRON_INHERITED_PARAMS": " ".join(inherited_names(state, run, definition)),
+        "PEERCRON_TYPED_PARAMS": typed_params_json(state, run),
+        "PEERCRON_TAKEN_PARAMS": " ".join(taken_names(state, run)),
+    }
+    return {name: value for name, value in variables.items() if value}
 
 
 def _results_json(results: EarlierResults, task: Task) -> str:

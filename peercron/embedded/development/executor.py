@@ -129,7 +129,7 @@ class InProcessExecutor:
     async def scan(self, *, renew_class_processes: bool = False) -> list[ImportedModule]:
         while (process := self._processes.newest()) is None:
             await self._processes.changed()
-        process.send(messages.Describe(modules=self._processes.modules, keys=list(JOB_KEYS)))
+        process.send(messages.Describe(modules=self._processes.modules, keys=list(JOB_KEYS), parameters=True))
         return await self._described.get()
 
     async def look_up(self, modules: Sequence[str]) -> list[ImportedModule]:

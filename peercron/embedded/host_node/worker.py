@@ -165,7 +165,7 @@ class HostWorker:
         tables = found.document["jobs"]
         for hint in [kept, []] if kept else [[]]:  # a member of 0.4.0 does not know the field `kept`
             try:
-                return await self._send(found.module, tables, executor, hint)
+                return await self._send(found, tables, executor, hint)
             except (ConfigError, Refused) as error:
                 if error.code == "forbidden" or not tables:
                     _log_refusal(found.module, "", error)
@@ -181,7 +181,7 @@ class HostWorker:
             for table in waiting:
                 try:
                     _check(table, targets)
-                    targets |= await self._send(found.module, [table], executor, kept)
+                    targets |= await self._send(found, [table], executor, kept)
                 except (ConfigError, Refused) as error:
                     refused.append((table, error))
             if len(refused) in (0, len(waiting)):
@@ -192,16 +192,23 @@ class HostWorker:
         return targets
 
     async def _send(
-        self, module: str, tables: list[dict[str, Any]], executor: Executor, kept: list[str]
+        self, found: ImportedModule, tables: list[dict[str, Any]], executor: Executor, kept: list[str]
     ) -> dict[str, str]:
         """Make these the jobs of a module, and return their targets. Raises ConfigError or Refused."""
-        body, logged = {"module": module, "jobs": tables} | ({"kept": kept} if kept else {}), ""
+        module, logged, known = found.module, "", (found.document or {}).get("parameters", {})
+        parameters = {table["class"]: known[table["class"]] for table in tables if table["class"] in known}
+        body: dict[str, Any] = {"module": module, "jobs": tables}
+        body |= {key: value for key, value in (("kept", kept), ("parameters", parameters)) if value}
         while True:
             try:
                 request = partial(self._connection().request, again=True)
                 answer = (await asyncio.to_thread(request, "POST", IMPORT_PATH, body)).json
-            except (ConfigError, Refused):
-                raise
+            except (ConfigError, Refused) as error:
+                problems = error.problems if isinstance(error, ConfigError) else ()
+                if "parameters" not in body or all(each.path != "parameters" for each in problems):
+                    raise
+                del body["parameters"]  # a member of 0.6.0 does not know this field
+                continue
             except PeercronError as error:
                 if (reason := "; ".join(str(error).splitlines())) != logged:
                     logged = reason

@@ -142,6 +142,8 @@ class Describe(Message, kind="describe"):
 
     modules: list[str]
     keys: list[str]
+    #: True: it also asks for the parameters of the functions. A node of release 0.6.0 would refuse them.
+    parameters: bool = False
 
 
 @dataclass(frozen=True)

@@ -150,6 +150,13 @@ _JobKeys = Annotated[
 ]
 
 
+def _are_lists_of_names(value: object) -> bool:
+    lists = value.values() if type(value) is dict else [None]
+    return all(
+        type(names) is list and all(type(each) is str and each.isidentifier() for each in names) for names in lists
+    )
+
+
 class ImportBody(JsonObject):
     """The Python jobs of one module.
 
@@ -157,6 +164,7 @@ class ImportBody(JsonObject):
     jobs: its jobs, with the keys of jobs.toml; `pool` may also declare a pool, as an object with name, size and rate
     moved: keys of the jobs that it takes over from other modules of the same group
     kept: keys of jobs that are not deleted, because another module is about to take them over
+    parameters: the names of the parameters of each function, by the `class` of its job
     """
 
     module: Annotated[str, Meta(min_length=1, max_length=NAME_LENGTH_MAX)]
@@ -166,6 +174,9 @@ class ImportBody(JsonObject):
     ]
     moved: _JobKeys = ()
     kept: _JobKeys = ()
+    parameters: Annotated[
+        dict[str, list[str]] | None, must_be("an object with lists of names", _are_lists_of_names)
+    ] = None
 
 
 class SkippedImport(TypedDict):

@@ -228,6 +228,14 @@ async def test_it_defines_python_jobs_only_for_its_group_and_changes_no_other_jo
     assert list(groups()) == ["shop/sync"]
 
 
+@pytest.mark.parametrize(("names", "status"), [(["to"], 200), ("to", 422), ([1], 422), (["a b"], 422)])
+async def test_it_declares_the_parameters_of_its_functions(site, application, names, status):
+    jobs = [{"name": "mail", "namespace": "shop", "class": "app:mail"}]
+    body = {"module": "app", "jobs": jobs, "parameters": {"app:mail": names}}
+    assert (await site.ask("POST", "/v1/workers:import", body, **with_token(application))).status == status
+    assert [job.parameters for job in site.node.state.jobs.values()][1:] == [("to",)] * (status == 200)
+
+
 async def test_it_keeps_a_job_that_another_module_is_about_to_take_over(site, application):
     await define(site, application, {}, {"name": "gone"})
     body = {"module": "app", "jobs": [], "kept": ["shop/mail", "shop/unknown"]}

@@ -477,4 +477,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     AttemptFinished("12/2000", 77, AttemptState.FAILED, 2_500, 1, has_filled_disk=True),
     PinRun("12/2000", 77),
     DismissFlow("12/e9"),
+    ApplyJobs((CALL,), "import:shop", parameters=(("default/mail", ("to", "copies")),)),
 )

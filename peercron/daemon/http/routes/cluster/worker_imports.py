@@ -59,7 +59,7 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
         state = await fresh_state(request)
     skipped, command = (
         skipped_jobs(state, document),
-        import_command(state, document, body.kept, lambda other: other.endswith(f"@{group}")),
+        import_command(state, document, body.kept, lambda other: other.endswith(f"@{group}"), body.parameters),
     )
     changed = int((await commit(request, command)).value or 0) if command is not None else 0
     answer: api.Imported = {

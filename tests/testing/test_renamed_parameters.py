@@ -1,0 +1,119 @@
+"""A step fails if it took a param of its flow at the beginning, and a deployment has taken that parameter away."""
+
+import pytest
+
+from peercron import job
+from peercron.core.commands.runs import RetryFlow, RunJob
+from peercron.testing import LocalCluster
+from tests.testing.test_steps_like_calls import each, function_of
+
+MISFIT = "the flow has the param customer, and does not fit clean("
+
+
+class Shop(LocalCluster):
+    """`split` takes the param `customer`, and its first attempt fails, so that its flow waits for a minute."""
+
+    def __init__(self, signature="customer=None", **keys):
+        @job(name="split", retry={"max": 1, "base": "1m"})
+        def split(ctx, customer=None):
+            assert ctx.attempt > 1
+            return {"xs": [1]}
+
+        self.seen = []
+        super().__init__(split)
+        self.deploy(signature, **keys)
+
+    def deploy(self, signature, **keys):
+        self._classes.pop("changing_jobs:clean", None)
+        self._add_job(job(**{"after": "split"} | keys)(function_of(signature, self.seen)))
+
+    def begin(self, **params):
+        return self.start("split", **params).id
+
+    def step(self):
+        self.advance("5m")
+        return self.flows("split")[0].steps["clean"]
+
+
+@pytest.mark.parametrize("before", ["customer=None", "customer", "ctx, *, customer=None", "customer=None, /"])
+@pytest.mark.parametrize("after", ["client=None", "client", "ctx, client=None", ""])
+def test_a_step_that_has_never_run_fails_if_its_parameter_goes_while_the_flow_waits(before, after):
+    with Shop(before) as shop:
+        shop.begin(customer="7")
+        shop.deploy(after)
+        assert (MISFIT in shop.step().reason, shop.seen) == (True, [])
+
+
+@pytest.mark.parametrize("of_flow", [True, False])
+@pytest.mark.parametrize(
+    ("mend", "expected"),
+    [("customer=None", ["7"]), ("client=None, customer=None", [None, "7"]), ("**more", [{"customer": "7"}])],
+)
+def test_a_retry_fails_until_the_code_takes_the_param_again(of_flow, mend, expected):
+    def retry():
+        shop._do(RetryFlow(flow_id) if of_flow else RunJob("default/clean", again=shop.runs("clean")[-1].id))
+        return shop.step()
+
+    with Shop() as shop:
+        flow_id = shop.begin(customer="7")
+        shop.deploy("client=None")
+        shop.step()
+        assert MISFIT in retry().reason
+        shop.deploy(mend)
+        assert (retry().state, shop.seen) == ("succeeded", [expected])
+
+
+@pytest.mark.parametrize(
+    ("before", "params"), [("other=None", {"customer": "7"}), ("ctx", {"customer": "7"}), ("customer=None", {})]
+)
+def test_a_step_ignores_a_param_that_it_never_took_and_may_rename_one_that_was_not_given(before, params, caplog):
+    with Shop(before) as shop:
+        shop.begin(**params)
+        shop.deploy("client=None")
+        assert (shop.step().state, shop.seen) == ("succeeded", [[None]])
+    assert "customer" not in caplog.text
+
+
+def test_a_flow_that_begins_after_the_deployment_follows_the_new_code():
+    with Shop() as shop:
+        shop.deploy("client=None")
+        shop.begin(customer="7")
+        assert (shop.step().state, shop.seen) == ("succeeded", [[None]])
+
+
+def test_a_part_fails_too():
+    with Shop("x, customer=None", **each("x")) as shop:
+        shop.begin(customer="7")
+        shop.deploy("x, client=None", **each("x"))
+        assert (MISFIT in shop.step().reason, shop.seen) == (True, [])
+
+
+def test_a_param_that_the_element_replaces_is_not_taken():
+    with Shop(**each("customer")) as shop:
+        shop.begin(customer="7")
+        shop.deploy("client=None", **each("client"))
+        assert (shop.step().state, shop.seen) == ("succeeded", [[1]])
+
+
+def test_a_step_fails_if_its_declared_params_keep_the_param_from_it():
+    with Shop(declared_params={"customer": {}}) as shop:
+        shop.begin(customer="7")
+        shop.deploy("client=None, customer=None", declared_params={"client": {}})
+        assert ("does not fit the declared params of clean" in shop.step().reason, shop.seen) == (True, [])
+
+
+def test_the_first_step_of_a_webhook_fails_too():
+    def first(signature):
+        return job(webhook=True)(function_of(signature, seen))
+
+    seen = []
+    with LocalCluster(first("customer=None"), job(name="later", after="clean")(lambda: None)) as cluster:
+        cluster._classes["changing_jobs:clean"] = first("client=None")
+        assert (MISFIT in cluster.call_webhook("clean", {"customer": "7"}).reason, seen) == (True, [])
+
+
+def test_the_context_may_get_another_name():
+    def load(run):
+        run.log.info("loads")
+
+    assert job(load)._parameters.names() == []
