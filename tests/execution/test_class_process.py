@@ -82,7 +82,7 @@ def test_the_application_determines_how_its_job_ended(
 def test_a_result_that_is_not_json_is_dropped() -> None:
     assert result_of({"rows": 5}, {"results": {}}) == ('{"rows":5}', "")
     result, why = result_of({"rows": object()}, {"results": {}})
-    assert (result, "object" in why) == ("", True)
+    assert (result, why.partition(":")[0]) == ("", "object has no form in JSON")
 
 
 @pytest.mark.parametrize(

@@ -74,6 +74,17 @@ def test_a_step_ignores_a_param_that_it_never_took_and_may_rename_one_that_was_n
     assert "customer" not in caplog.text
 
 
+def test_a_retry_without_the_later_steps_fails_too():
+    with Shop() as shop:
+        shop.begin(customer="7")
+        shop.deploy("client=None")
+        for _ in range(2):
+            shop.step()
+            shop._do(RunJob("default/clean", again=shop.runs("clean")[-1].id, alone=True))
+        shop.step()
+        assert ([MISFIT in run.reason for run in shop.runs("clean")], shop.seen) == ([True] * 3, [])
+
+
 def test_a_flow_that_begins_after_the_deployment_follows_the_new_code():
     with Shop() as shop:
         shop.deploy("client=None")

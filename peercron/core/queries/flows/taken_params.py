@@ -7,10 +7,14 @@ removed its own parameter. An import declares the parameters of each function, w
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.flows import ALONE, Flow
 from peercron.core.model.jobs import Job
 from peercron.core.model.params import Params
 from peercron.core.model.runs import Run
 from peercron.core.queries.flows.jobs_of_flow import steps_behind
+from peercron.core.queries.flows.packed_flows import find_flow, flow_of_slot
+from peercron.core.queries.flows.repeated_runs import repeated_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.core.validation.params import only_declared
 
 
@@ -30,6 +34,17 @@ def _taken_by(job: Job, given: Params) -> str:
 
 def taken_names(state: ClusterState, run: Run) -> tuple[str, ...]:
     """Return the params of a live run's flow that the run's function took when the flow began."""
-    flow = state.flows.get(state.runs.get(run.parent, run).flow)
+    whole = state.runs.get(run.parent, run)
+    flow = _repeated_flow(state, whole) if whole.flow == ALONE else state.flows.get(whole.flow)
     takers = flow.takers if flow is not None else ()
     return tuple(next((names for uid, names in takers if uid == run.job_uid), "").split())
+
+
+def _repeated_flow(state: ClusterState, run: Run) -> Flow | None:
+    """Return the flow for which a run without later steps counts, or None if it repeats no step of a kept flow."""
+    job, run_id = state.jobs.get(run.job_uid), repeated_run(state, run.id)
+    if job is None or run_id == run.id:
+        return None
+    old = find_run(state, run_id)
+    known = find_flow(state, old.flow if old is not None else flow_of_slot(state, job, run_id))
+    return known.flow if known is not None else None
