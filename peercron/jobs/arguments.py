@@ -282,7 +282,11 @@ class Parameters:
             if is_call:
                 raise self._outdated(f"no argument {name}")
             command = f"peercron job run {ctx.job.removeprefix('default/')} --param {name}=VALUE"
-            raise ArgumentError(f"{self._name} needs the param {name}: give it a default, or use {command}")
+            of_flow = "; a step gets no arguments of a call, so return it from an earlier step and read ctx.results"
+            is_step = bool(dict.keys(ctx.results))
+            raise ArgumentError(
+                f"{self._name} needs the param {name}: give it a default, or use {command}" + of_flow * is_step
+            )
         return self._as_call(values, rest, more)
 
     def _check_element(self, ctx: Any, given: Mapping[str, object]) -> None:

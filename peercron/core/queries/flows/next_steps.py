@@ -155,7 +155,11 @@ def without_successes(
         run = _run_of_retry(state, known, key, origin_id)
         is_done = key in done or bool(success_of(state, run))
         each = definition.for_each
-        has_parts = is_done and each is not None and (each.step in left or is_success_outdated(state, each, run))
+        has_parts = (
+            is_done
+            and each is not None
+            and (each.step in left or (key not in merged and is_success_outdated(state, each, run)))
+        )
         if has_parts or not forced.isdisjoint(before):
             forced.add(key)
         is_rerun = definition.require is Require.ANY_FAILED or (definition.require is Require.ANY_SUCCEEDED and is_open)

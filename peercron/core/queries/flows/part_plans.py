@@ -171,4 +171,4 @@ def _precedes_lost_success(state: ClusterState, last: Run, run: Run) -> bool:
     """Return whether a restore has brought back the failure `last`, although the lost time has done the run's work."""
     work = work_key(run.job_uid, run.slot_ms, run.origin)
     is_known = work in state.merged_successes or work in state.lost_successes
-    return is_known and (last.finished_ms or 0) <= state.took_over_ms and state.level in rules.LOST_TIME
+    return is_known and (last.finished_ms or 0) <= state.lost_through_ms

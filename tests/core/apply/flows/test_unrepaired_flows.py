@@ -434,7 +434,7 @@ def test_a_repair_of_parts_that_a_restore_has_lost_is_not_repeated():
     parts = PartCluster()
     parts.lists(["a", "b"])
     parts.converts("b")
-    parts.state.took_over_ms = parts.state.now_ms + 1
+    parts.state.lost_through_ms = parts.state.now_ms + 1
     uids = [job(parts.state, name).uid for name in ("convert", "publish")]
     parts.do(RecordSuccesses(tuple(Success(f"{uid}/e900", SLOT) for uid in uids)))
     parts.do(RetryFlow(parts.flow))
