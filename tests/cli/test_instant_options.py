@@ -35,6 +35,7 @@ USES = {
     "flow show --slot": ("flow show nightly", "2026-12"),
     "flow retry --slot": ("flow retry nightly --from nightly --dry-run", "2026-12"),
     "flow cancel --slot": ("flow cancel nightly", "2026-12"),
+    "flow dismiss --slot": ("flow dismiss nightly", "2026-12"),
     "events --since": ("events", "2026-12"),
     "report --since": ("report", "2026-12"),
     "logs grep --since": ("logs grep x", "2026-12"),
@@ -81,7 +82,7 @@ def test_each_option_takes_a_plain_date_and_a_local_time(night: Shell) -> None:
             if name.startswith("flow") and "--slot" in name:
                 end_runs(night)
                 night.ok("job", "backfill", "nightly", "--from", "2026-12-10", "--to", "2026-12-10", "--force")
-                end_runs(night) if "retry" in name else None
+                end_runs(night) if "retry" in name or "dismiss" in name else None
             result = night(*command.split(), name.split()[-1], text, TZ="America/New_York")
             assert result.exit_code in ((3,) if "grep" in name else (0, 5)), (name, text, result.output)
             night.ok("resume")

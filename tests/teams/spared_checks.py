@@ -22,6 +22,7 @@ SPARED = {
         "LISTED: ledger",
         "LISTED: live_flows",
         "LISTED: ended_flows",
+        "LISTED: unrepaired_flows",
         "LISTED: live_attempts",
         "LISTED: pools",
         "LISTED: calendars",

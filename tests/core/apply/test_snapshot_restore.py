@@ -126,6 +126,9 @@ def test_every_table_is_either_restored_or_kept() -> None:
     replicated = {f.name for f in fields(ClusterState) if not f.metadata.get("transient")}
     assert set(taken()) | KEPT == replicated
     assert set(taken()) == {
+        "unrepaired_flows",
+        "unrepaired_runs",
+        "unrepaired_weights",
         "secrets",
         "secrets_weight",
         "merged_successes",

@@ -299,9 +299,9 @@ def cancel(name: str, slot: GivenTime | None) -> None:
 @_all
 @common()
 def dismiss(name: str, slot: GivenTime | None, is_all: bool) -> None:
-    """Give up the undone steps of a flow, so that it is no problem any more.
+    """Give up the undone steps of a flow.
 
-    The steps are recorded as skipped. If the job has several unrepaired flows, name one by its id, or give --all.
+    The flow is then no problem any more. If the job has several unrepaired flows, name one by its id, or give --all.
     """
     if is_all:
         _refuse_beside_all(slot=slot)

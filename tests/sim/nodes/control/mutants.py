@@ -89,7 +89,7 @@ MUTANTS = {
     "ranks repairs like other runs": Mutant(everywhere(new_rank, lambda *given, **_: new_rank(*given)), RANKS, ORDER),
     "ignores the priority of an item": Mutant(
         everywhere(priority_of, lambda state, run: priority_of(state, replace(run, delivery=0))),
-        scenes.an_urgent_item_comes_last,
+        scenes.an_urgent_item_waits_with_runs_of_another_job,
         ORDER,
     ),
     "takes items for a full pool": Mutant(

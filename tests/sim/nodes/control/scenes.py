@@ -145,6 +145,14 @@ def an_urgent_item_comes_last() -> Scene:
     return scene
 
 
+def an_urgent_item_waits_with_runs_of_another_job() -> Scene:
+    scene = Scene(1)
+    scene.job(seconds=1, **CONSUMER)
+    scene.job("other", seconds=1)
+    scene.send(*[RunJob("default/other")] * 3, item(priority=10))
+    return scene
+
+
 def two_sites_are_deployed() -> Scene:
     scene = Scene(10)
     for name in ("job", "other"):
