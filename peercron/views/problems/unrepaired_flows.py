@@ -9,11 +9,12 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.unrepaired_flows import UnrepairedFlow
+from peercron.core.names import short_name
 from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.queries.flows.joins import job_of
 from peercron.core.queries.flows.packed_flows import find_flow
-from peercron.core.queries.flows.unrepaired_flows import open_steps
+from peercron.core.queries.flows.unrepaired_flows import is_by_hand, open_steps
 from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import words
@@ -41,7 +42,8 @@ def _open_steps(state: ClusterState, first: Job) -> Iterator[_Open]:
         run_ids, has_failed = open_steps(state, first, row) if row.is_requested else ([], False)
         kind = ProblemKind.FAILED.value if has_failed else ProblemKind.UNFINISHED.value if row.is_wrong else STOPPED
         yield from (_Open(kind, run_id.partition("/")[0], run_id, row) for run_id in run_ids)
-        if not run_ids and row.is_problem and row.packed:  # the first job stands for steps that are gone
+        # The first job stands for steps that are gone. For a flow by hand, as for a slot, the edit ends the problem.
+        if not run_ids and row.is_problem and row.packed and not is_by_hand(row.flow_id):
             yield _Open(kind, first.uid, "", row)
 
 
@@ -132,6 +134,10 @@ def _repair(state: ClusterState, row: UnrepairedFlow) -> SuggestedRepair:
 
 def repair_of_limit(state: ClusterState, alert: OpenAlert, rows: list[UnrepairedFlow]) -> SuggestedRepair | None:
     """Return the repair of a job with too many unrepaired flows: first of those that it keeps, then of the others."""
+    if not rows and not alert.run_id:
+        return Look(
+            job=alert.subject, note=f"their steps are gone: peercron flow dismiss {short_name(alert.subject)} --all"
+        )
     if any(row.packed for row in rows) or not alert.run_id:
         return repair_of_unrepaired(state, rows)
     return Look(job=alert.subject, note=f"{_DROPPED}; then: peercron flow dismiss {alert.run_id}")

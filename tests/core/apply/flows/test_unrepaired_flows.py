@@ -449,3 +449,13 @@ def test_values_that_are_no_objects_take_no_room_from_objects(monkeypatch):
     shop.state.flows[flow] = replace(shop.state.flows[flow], results_length=17)
     assert results.has_room_for_result(shop.state, flow, "default/split", '{"rows":5}')
     assert not results.has_room_for_result(shop.state, flow, "default/split", "[1,2,3]")
+
+
+def test_the_deletion_of_its_step_ends_the_problem_of_a_flow_by_hand(limit_of_three):
+    shop = Shop()
+    for order in "123":
+        shop.order("ship", RunJob("default/split", (("order", order),)))
+    shop.do(DeleteJob("default/ship"))
+    assert [*shop.repairs()] == ["flow_limit"]
+    repair = repair_of_alert(shop.state, ProblemKind.FLOW_LIMIT, "default/split", shop.state.now_ms)
+    assert repair.note.endswith("peercron flow dismiss split --all")
