@@ -127,6 +127,7 @@ SCRIPT = """
     run retry {id} --alone
     flow retry load --from publish
     flow cancel load
+    flow dismiss load --all
     job run server
     run cancel {id}
     event emit deployed

@@ -139,6 +139,7 @@ def test_a_recovery_takes_no_success_of_another_cluster_s_job_for_its_own(tmp_pa
         run(*at(node), "snapshot", "restore", foreign, "--force")
         cluster.request("PUT", "/v1/state/default/mark", b"damage this")
         wait_until_decided(cluster, "foreign")
+        cluster.request("PUT", "/v1/state/default/later", b"x")  # damage in the last entry would be a torn write
         cluster.request("GET", "/v1/history")  # waits for the file
         node.kill()
         shutil.copyfile(own, newest)
