@@ -120,7 +120,7 @@ class Story:
         alerts = [each.subject.partition("/")[2] for each in self.cluster.state.problems.values()]
         self.model.check_report(self.report(), alerts)
 
-    # What people do.
+    # These methods are the actions of people.
 
     def take_orders(self) -> None:
         for _ in range(self.random.choice([1, 3, 5])):
