@@ -141,10 +141,12 @@ class Plan(TypedDict):
     """The changes that the file would make if it were applied.
 
     resource_changes: missing if the file has no calendar, pool or channel
+    notes: notes on the jobs that the file has had, and that stay without it; missing: none
     """
 
     changes: list[Change]
     resource_changes: NotRequired[list[ResourceChange]]
+    notes: NotRequired[list[str]]
 
 
 class Applied(TypedDict):
@@ -153,12 +155,14 @@ class Applied(TypedDict):
     changed: number of jobs that changed
     resource_changes: missing if the file has no calendar, pool or channel
     repeated: present if an earlier try with this Idempotency-Key has made the changes, which are then not listed
+    notes: as in a plan
     """
 
     changed: Count
     changes: list[Change]
     resource_changes: NotRequired[list[ResourceChange]]
     repeated: NotRequired[bool]
+    notes: NotRequired[list[str]]
 
 
 class PruneQuery(Query):

@@ -1,0 +1,180 @@
+"""Says how a job file changes each job, with the notes that `plan` and `apply` give."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from aiohttp import web
+
+from peercron.core.apply.job_moves import due_moves
+from peercron.core.apply.jobs import find
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.jobs import ApplyJobs
+from peercron.core.model.job_statuses import JobStatus
+from peercron.core.model.jobs import Job
+from peercron.core.model.triggers import AtTrigger
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.file_pauses import is_exported_as_paused_by_hand, pause_after_file
+from peercron.core.queries.jobs.owners import own_moves
+from peercron.core.queries.jobs.revisions import waiting_on_own_revision
+from peercron.core.queries.jobs.statuses import pause_after, pause_of
+from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.job_file_resources import (
+    PlannedResources,
+)
+from peercron.daemon.http.rights import rights_of
+from peercron.daemon.http.visible_node import visible_node
+from peercron.daemon.overview.inheritance_preview import Inheritance
+from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
+from peercron.daemon.overview.job_users import notes_on_user
+from peercron.daemon.overview.rename_preview import probable_renames
+from peercron.daemon.overview.revert_preview import deletion, notes_on_file_job, owners_of_deleted_jobs
+from peercron.errors import ConfigError, Problem
+from peercron.formats.api import jobs_toml as api
+from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
+from peercron.formats.jobspec.parse import JobsDocument, JobSpec
+from peercron.formats.jobspec.render import render_job
+from peercron.formats.jobspec.statuses import render_status
+from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
+from peercron.units import counted
+from peercron.views.visible_state import visible_state
+
+
+def _pruned_owners(document: JobsDocument, prune: bool) -> set[str]:
+    return {document.owner, *document.more_owners} if prune else set()
+
+
+async def _notes_on_renames(
+    state: ClusterState, document: JobsDocument, changes: list[api.Change], prune: bool
+) -> dict[str, str]:
+    """Return a note for each new job that is probably a renamed one. Raises ConfigError if the file predates a move."""
+    created = {change["job"] for change in changes if change["action"] == "create"}
+    new = {spec.key: spec.definition for spec in document.specs if spec.key in created}
+    kept = {key for spec in document.specs for key in (spec.key, *spec.moved_from)}
+    steps = probable_renames(state, new, kept, _pruned_owners(document, prune))
+    renames = [each async for each in iterate_cooperatively(steps) if each is not None]
+    if outdated := {each.key: each.text for each in renames if each.is_outdated}:
+        keys = enumerate(spec.key for spec in document.specs)
+        raise ConfigError([Problem(f"jobs[{n}].name", outdated[key]) for n, key in keys if key in outdated])
+    return {each.key: each.text for each in renames}
+
+
+async def job_changes(
+    request: web.Request, state: ClusterState, document: JobsDocument, owned: list[Job], command: ApplyJobs
+) -> list[api.Change]:
+    """Return how the file changes each job. The first PREVIEWS_MAX new or changed jobs also get a schedule preview."""
+    specs, now_ms = {spec.key: spec for spec in document.specs}, request.app[CLOCK].wall_ms()
+    planned = {key: spec.definition for key, spec in specs.items()}
+    former_keys = {new: old for old, new in due_moves(state, own_moves(state, command, planned), specs).items()}
+    changes = await list_cooperatively(_differences(state, specs, former_keys, owned, now_ms, is_file=command.is_file))
+    renames = await _notes_on_renames(visible_node(request).state, document, changes, command.prune_owner is not None)
+    changed = [change for change in changes if change["action"] in ("create", "update")]
+    resources = PlannedResources(document.resources)
+    async for change in iterate_cooperatively(changed[:PREVIEWS_MAX]):
+        uid = state.job_uids.get(change.get("moved_from", change["job"]), "")
+        if not uid and (deleted := returning_job(state, planned[change["job"]], now_ms)) is not None:
+            uid = deleted.job.uid
+        previewed: api.Preview = change
+        new = not uid and _may_run_late(specs[change["job"]])
+        seen = visible_state(resources.added_to(state), rights_of(request))
+        previewed.update(preview(seen, planned[change["job"]], now_ms, uid, new=new, planned=planned))
+    await _note_defaults(request, state, document, changes, {change["job"] for change in changed[:PREVIEWS_MAX]})
+    node = node_of(request).status()
+    async for change in iterate_cooperatively(changed):
+        if notes := list(notes_on_user(planned[change["job"]], node)):
+            change["notes"] = [*change.get("notes", ()), *notes]
+        note_waiting_runs(state, find(state, change["job"]), specs[change["job"]], change)
+    former_owners = owners_of_deleted_jobs(state, now_ms)
+    async for change in iterate_cooperatively(changes):
+        if (spec := specs.get(change["job"])) is not None and spec.notes:
+            change["notes"] = [*change.get("notes", ()), *spec.notes]
+        if (
+            spec is not None
+            and command.is_file
+            and (notes := list(notes_on_file_job(state, spec, change, former_owners, now_ms)))
+        ):
+            change["notes"] = [*notes, *change.get("notes", ())]
+        if change["job"] in renames:
+            change["notes"] = [*change.get("notes", ()), renames[change["job"]]]
+    return changes
+
+
+async def _note_defaults(
+    request: web.Request, state: ClusterState, document: JobsDocument, changes: list[api.Change], previewed: set[str]
+) -> None:
+    """Add the notes on inherited params and on the default concurrency. Unchanged jobs get them too."""
+    planned, rights = {spec.key: spec.definition for spec in document.specs}, rights_of(request)
+    seen = visible_state(PlannedResources(document.resources).added_to(state), rights)
+    on_concurrency = notes_on_concurrency(seen, document.specs)
+    inheritance = Inheritance(visible_state(state, rights), planned)
+    async for change in iterate_cooperatively(changes):
+        key = change["job"]
+        notes = list(inheritance.notes(planned[key])) if key in planned and key not in previewed else []
+        if notes := notes + ([on_concurrency[key]] if key in on_concurrency else []):
+            change["notes"] = [*change.get("notes", ()), *notes]
+
+
+def _may_run_late(spec: JobSpec) -> bool:
+    """Return False if the status of a new job says that its only slot is done, or lies in a pause."""
+    status, trigger = spec.status or JobStatus(), spec.definition.trigger
+    is_paused = status.pause is not None and isinstance(trigger, AtTrigger) and trigger.at_ms <= status.pause.end_ms
+    return not (status.is_done or is_paused)
+
+
+def note_waiting_runs(state: ClusterState, job: Job | None, spec: JobSpec, change: api.Change) -> None:
+    """Add to the change how many waiting runs it does not reach, because they have begun with another task."""
+    if job is None or not (count := waiting_on_own_revision(state, job, spec.definition)):
+        return
+    keep = "keeps the task and the hosts with which it" if count == 1 else "keep the task and the hosts with which they"
+    note = f"{counted(count, 'waiting run')} {keep} began; `peercron run cancel` ends a run"
+    change["waiting_runs"], change["notes"] = count, [*change.get("notes", ()), note]
+
+
+def _differences(
+    state: ClusterState,
+    specs: dict[str, JobSpec],
+    former_keys: dict[str, str],
+    owned: list[Job],
+    now_ms: int,
+    *,
+    is_file: bool,
+) -> Iterator[api.Change]:
+    """Yield the change of each job in `specs`, and delete the other jobs in `owned`. `former_keys` is by new key."""
+    for key, spec in specs.items():
+        job = find(state, former_keys.get(key, key))
+        if job is None:
+            returns = returning_job(state, spec.definition, now_ms) is not None
+            yield {"job": key, "action": "create", "returns": True} if returns else {"job": key, "action": "create"}
+            continue
+        change = difference(job, spec, now_ms, is_file=is_file)
+        if job.key != key:
+            change["moved_from"] = job.key
+        yield change
+    moved = set(former_keys.values())
+    for job in owned:
+        if job.key not in specs and job.key not in moved:
+            yield deletion(state, job)
+
+
+def difference(job: Job, spec: JobSpec, now_ms: int, *, is_file: bool = False) -> api.Change:
+    """Return how `spec` changes an existing job: the action, and the old and new value of each changed key.
+
+    A value is None if the key is missing.
+    """
+    given = spec.status.pause if spec.status is not None else None
+    pause = pause_after(job, given, now_ms) if given is not None else None
+    paused = job.paused if spec.paused is None or (given is not None and pause is None) else spec.paused
+    if is_file:
+        pause = pause_after_file(job, spec.paused, spec.status, now_ms)
+        paused = pause is not None
+    before, after = render_job(job.definition, paused=job.paused), render_job(spec.definition, paused=paused)
+    if pause is not None:
+        was_by_hand = is_file and is_exported_as_paused_by_hand(job)
+        is_by_hand = was_by_hand or (is_file and spec.status is not None and spec.status.is_paused_by_hand)
+        before |= render_status(JobStatus(pause_of(job), is_paused_by_hand=was_by_hand))
+        after |= render_status(JobStatus(pause, is_paused_by_hand=is_by_hand))
+    keys = sorted(key for key in before | after if before.get(key) != after.get(key))
+    fields = {key: (before.get(key), after.get(key)) for key in keys}
+    return (
+        {"job": spec.key, "action": "update", "fields": fields} if fields else {"job": spec.key, "action": "unchanged"}
+    )
