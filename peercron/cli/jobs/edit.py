@@ -93,9 +93,9 @@ def _keep(text: str) -> str:
 
 def _plan(options: Options, key: str, document: dict[str, Any]) -> list[Change]:
     """Return the changes of an edit. That of a single job is one by hand, which may end any pause."""
-    changes = plan_changes(options, document, prune=False, take_over=True)
+    changes = plan_changes(options, document, prune=False, take_over=True)["changes"]
     if len(changes) > 1:
-        return plan_changes(options, document, prune=False)
+        return plan_changes(options, document, prune=False)["changes"]
     if not changes or changes[0]["job"] != key:
         return changes
     params = {"draft": 1, "replaces": key}

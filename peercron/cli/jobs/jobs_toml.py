@@ -94,14 +94,14 @@ def located_problems(files: FileSet, options: Options) -> Iterator[None]:
         raise files.located(ConfigError([problem])) from None
 
 
-def plan_changes(options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False) -> list[Change]:
-    """Return what applying a document would change."""
+def plan_changes(options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False) -> Plan:
+    """Return what applying a document would change. Its `changes` also has the calendars, pools and channels."""
     try:
         # A plan changes nothing. So if a node does not answer, it is safe to retry on the next node (`again`).
         answer: Plan = _send(options, "plan", document, prune=prune, take_over=take_over, again=True)
     except OutcomeUnknown as error:
         raise Unreachable(f"{error.message.partition(';')[0]}; a plan changes nothing") from None
-    return answer["changes"]
+    return answer
 
 
 def apply_changes(options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False) -> Applied:
@@ -129,8 +129,7 @@ def _send(options: Options, action: str, document: dict[str, Any], *, prune: boo
             del params["take_over"]  # a node of release 0.5.0 always takes over
             sent = send_to_any_release(send, document)
     answer = sent.json
-    # Programs expect the key `job` in each row, and only jobs in the plan of an unchanged export.
-    others = [{"job": ""} | each for each in answer.get("resource_changes", ()) if each["action"] != "unchanged"]
+    others = [{"job": ""} | each for each in answer.get("resource_changes", ())]  # programs expect the key `job`
     return answer | {"changes": [*others, *answer["changes"]]}
 
 
@@ -147,13 +146,11 @@ def apply(paths: tuple[str, ...], prune: bool, take_over: bool, dry_run: bool) -
     document = files.document_to_prune() if prune else files.document
     with located_problems(files, options):
         if dry_run:
-            answer: Applied = {
-                "changed": 0,
-                "changes": plan_changes(options, document, prune=prune, take_over=take_over),
-            }
+            planned = plan_changes(options, document, prune=prune, take_over=take_over)
+            answer: Applied = {"changed": 0, "changes": planned["changes"], "notes": planned.get("notes", [])}
         else:
             answer = apply_changes(options, document, prune=prune, take_over=take_over)
-    print_changes(options, answer["changes"])
+    print_changes(options, answer["changes"], answer.get("notes", ()))
     changed = _counts(answer["changes"], "to {}" if dry_run else "{}d")
     if answer.get("repeated") or (answer["changed"] and not changed):  # a node of release 0.5.0 omits `repeated`
         changed = f"{counted(answer['changed'], 'job')} (the first answer was lost)"
@@ -172,43 +169,65 @@ def plan(paths: tuple[str, ...], prune: bool, take_over: bool, detailed_exitcode
     files = open_files(paths, options)
     document = files.document_to_prune() if prune else files.document
     with located_problems(files, options):
-        changes = plan_changes(options, document, prune=prune, take_over=take_over)
-    print_changes(options, changes)
-    counts = _counts(changes, "to {}")
+        answer = plan_changes(options, document, prune=prune, take_over=take_over)
+    print_changes(options, answer["changes"], answer.get("notes", ()))
+    counts = _counts(answer["changes"], "to {}")
     command = "peercron apply" + "".join(f" -f {shlex.quote(path)}" for path in paths) + " --prune" * prune
     command += " --take-over" * take_over
     print_message(options, f"plan: {counts}.   Apply with: {command}" if counts else "no change")
     return CHANGES if counts and detailed_exitcode else OK
 
 
-def print_changes(options: Options, changes: Sequence[Change]) -> None:
-    """Print the planned or applied changes. Unchanged jobs appear only in formats for programs, or for their notes."""
-    if not options.for_people:
-        print_rows(options, [each for each in changes if each["job"] or options.output != "name"], (), name="job")
+def print_changes(options: Options, changes: Sequence[Change], notes: Sequence[str] = ()) -> None:
+    """Print the planned or applied changes with their notes, and then the `notes` on the whole file.
+
+    Unchanged jobs appear only in formats for programs, or for their notes. A note that fits no row goes to stderr.
+    """
+    if options.for_people:
+        for change in changes:
+            _print_change(options, change)
+    else:
+        print_rows(options, [each for each in changes if _is_row(options, each)], (), name="job")
+        for change in changes:
+            if options.output in ("table", "wide", "name") or not _is_row(options, change):
+                _print_notes(options, f"note: {_name_of(change)}: ", change.get("notes", ()))
+    _print_notes(options, "note: ", notes)
+
+
+def _is_row(options: Options, change: Change) -> bool:
+    """Return whether programs get a row. They expect only jobs in -o name, and in the plan of an unchanged export."""
+    return bool(change["job"]) or (options.output != "name" and change["action"] != "unchanged")
+
+
+def _name_of(change: Change) -> str:
+    return short_name(change["job"]) if change["job"] else "{kind} {name}".format_map(change)
+
+
+def _print_notes(options: Options, start: str, notes: Iterable[str]) -> None:
+    for note in notes:
+        print_line(start + options.zone.sentences(note), err=not options.for_people)
+
+
+def _print_change(options: Options, change: Change) -> None:
+    if change["action"] not in _SIGNS:
+        _print_notes(options, f"note: {_name_of(change)}: ", change.get("notes", ()))
         return
-    for change in changes:
-        name = short_name(change["job"]) if change["job"] else "{kind} {name}".format_map(change)
-        if change["action"] == "unchanged":
-            for note in change.get("notes", ()):
-                print_line(f"note: {name}: {note}")
-        elif change["action"] in _SIGNS:
-            fields = change.get("fields", {}).items()
-            remark = "" if fields else f"  {change['action']}"
-            if "moved_from" in change:
-                remark = f"  moved from {short_name(change['moved_from'])}"
-            print_line(f"{_SIGNS[change['action']]} {name}{remark}")
-            for key, (before, after) in fields:
-                if key == "script":
-                    print_script_diff(before or "", after or "")
-                elif key == "days":
-                    print_line(f"    days: {_days_text(before, after)}")
-                else:
-                    for line in _changed_values(key, before, after):
-                        print_line(without_passwords(f"    {line}"))
-            if not fields or _SCHEDULE_KEYS & change["fields"].keys():
-                _print_schedule(options, change)
-            for note in change.get("notes", ()):
-                print_line(f"    note: {options.zone.sentences(note)}")
+    fields = change.get("fields", {}).items()
+    remark = "" if fields else f"  {change['action']}"
+    if "moved_from" in change:
+        remark = f"  moved from {short_name(change['moved_from'])}"
+    print_line(f"{_SIGNS[change['action']]} {_name_of(change)}{remark}")
+    for key, (before, after) in fields:
+        if key == "script":
+            print_script_diff(before or "", after or "")
+        elif key == "days":
+            print_line(f"    days: {_days_text(before, after)}")
+        else:
+            for line in _changed_values(key, before, after):
+                print_line(without_passwords(f"    {line}"))
+    if not fields or _SCHEDULE_KEYS & change["fields"].keys():
+        _print_schedule(options, change)
+    _print_notes(options, "    note: ", change.get("notes", ()))
 
 
 def _changed_values(path: str, before: object, after: object, *, is_nested: bool = False) -> Iterator[str]:
@@ -269,7 +288,7 @@ def export(**filters: str | None) -> None:
     """Print all jobs and what they can use as a jobs.toml.
 
     With a filter, it has only the calendars, pools and channels that the chosen jobs use. `apply` creates those that
-    are missing, and replaces none.
+    are missing, and replaces only those that belong to the --owner.
 
     If you pass the output to `peercron apply`, nothing changes. -o json prints JSON, which `apply` also accepts.
     """

@@ -66,7 +66,7 @@ class Import:
         document = self._document(adoptions, existing, level=node.get("level", 1))
         jobs = document["jobs"]
         taken_over = {key: owner for each in adoptions.values() for key, owner in each.taken_over.items()}
-        changes = plan_changes(self.options, document, prune=True, take_over=bool(taken_over))
+        changes = plan_changes(self.options, document, prune=True, take_over=bool(taken_over))["changes"]
         self._warn_of_users(jobs, node)
         self._print_changes(changes, jobs, taken_over)
         _warn_of_missing_hosts(changes)
