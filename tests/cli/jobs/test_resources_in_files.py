@@ -84,3 +84,12 @@ def test_a_file_is_simulated_with_the_resources_that_it_declares(tmp_path: Path)
         result = CliRunner().invoke(cli, [*args, *more])
         assert result.exit_code == 0, result.stderr
         assert [row["what"] for row in json.loads(result.stdout)] == expected
+
+
+def test_an_edit_of_an_owners_exported_calendar_has_its_effect(shell: Shell) -> None:
+    shell.ok("apply", "-f", "-", stdin=f'owner = "ops"\n{SHARED}{JOBS}')
+    exported = shell.ok("job", "export", "--owner", "ops")
+    assert shell.ok("plan", "-f", "-", "--prune", "--detailed-exitcode", stdin=exported) == "no change\n"
+    edited = exported.replace('"12-25"', '"12-25", "12-26"')
+    assert "days: adds 12-26" in shell.ok("apply", "-f", "-", "--prune", stdin=edited)
+    assert shell.ok("job", "export", "--owner", "ops") == edited

@@ -41,9 +41,10 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     """Export all jobs as one file. If this file is applied again, nothing changes.
 
     The file also has the calendars, pools and channels. ?namespace=, ?owner= and ?tag= select jobs, with those that
-    they use, which then have `if_missing`. ?name= selects one job alone. ?format=toml returns TOML instead of JSON.
+    they use. These have `if_missing`, unless they belong to the ?owner=. ?name= selects one job alone. ?format=toml
+    returns TOML instead of JSON.
     """
-    state, mark = await fresh_visible_state(request), dict[str, bool]()
+    state = await fresh_visible_state(request)
     check_readable(request, query.namespace)
     if query.name is not None:
         jobs, resources = [find_job(state, readable_key(request, query.name))], list[Resource]()
@@ -51,14 +52,14 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
         resources = list(filter(sight_of(state).owns, all_resources(state)))
         chosen = await chosen_jobs(state, query.namespace, query.owner, query.tag)
         jobs = [job async for job in iterate_cooperatively(chosen) if not is_one_off(job.definition)]
-        if (query.namespace, query.owner, query.tag) != (None, None, None):
-            resources, mark = await used_resources(resources, jobs), {"if_missing": True}
+        if _is_filtered(query):
+            resources = await used_resources(resources, jobs)
     head = render_head(await list_cooperatively(job.definition for job in jobs))
     is_subset = query.name is None and "owner" in head and (query.namespace, query.tag) != (None, None)
     if is_subset and len(await chosen_jobs(state, None, head["owner"], None)) > len(jobs):
         del head["owner"]  # with it, --prune would delete the owner's other jobs
     sections = {
-        key: (render_resource(each, head.get("owner", "")) | mark for each in entries)
+        key: (_exported_resource(each, query, head.get("owner", "")) for each in entries)
         for key, entries in by_section(resources).items()
     }
     tables = (_exported(state, job, head.get("owner", "")) for job in jobs)
@@ -70,6 +71,16 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
         return web.Response(text="".join([note, to_toml(head), *texts]), content_type=TOML, charset="utf-8")
     lists = {**sections, "jobs": map(with_references_apart, tables)}
     return json_response(head | {key: await encoded_list(each) for key, each in lists.items()})
+
+
+def _is_filtered(query: api.ExportQuery) -> bool:
+    return (query.namespace, query.owner, query.tag) != (None, None, None)
+
+
+def _exported_resource(resource: Resource, query: api.ExportQuery, owner: str) -> dict[str, Any]:
+    """Return the table of a resource. An owner edits its export, so its own resources must follow the file."""
+    is_own = bool(query.owner) and resource.owner == query.owner
+    return render_resource(resource, owner) | ({"if_missing": True} if _is_filtered(query) and not is_own else {})
 
 
 def _exported(state: ClusterState, job: Job, owner: str) -> dict[str, Any]:

@@ -178,9 +178,24 @@ async def test_a_filtered_export_has_the_resources_of_its_jobs(site: Site) -> No
     await site.ask("POST", "/v1/apply", {"pools": [POOL | {"name": "other"}], "jobs": [{"name": "b", "shell": "x"}]})
     channel = {key: value for key, value in CHANNEL.items() if key != "cluster"}
     used = {"calendars": CALENDAR, "pools": POOL, "channels": channel}
-    assert await exported(site, "?owner=ops") == FILE | {key: [used[key] | {"if_missing": True}] for key in used}
+    assert await exported(site, "?owner=ops") == FILE | {key: [used[key]] for key in used}
     assert await exported(site, "?tag=none") == EMPTY
     assert (await exported(site, "?name=a")).keys() == {"version", "owner", "jobs"}
+
+
+@pytest.mark.parametrize("query", ["?owner=ops", "?owner=ops&namespace=default", "?owner=ops&tag=x"])
+async def test_only_the_resources_of_the_exported_owner_lack_if_missing(site: Site, query: str) -> None:
+    await site.ask("POST", "/v1/apply", {"pools": [POOL], "calendars": [CALENDAR | {"owner": "hr"}]})
+    jobs = [JOB | {"tags": ["x"]}, {"name": "b", "namespace": "shop", "every": "1h", "shell": "true"}]
+    await site.ask("POST", "/v1/apply", {"owner": "ops", "channels": [CHANNEL], "jobs": jobs})
+    document, owners = await exported(site, query), dict(site.node.state.resource_owners)
+    assert [document[key][0].get("if_missing") for key in ("calendars", "pools", "channels")] == [True, True, None]
+    await create_token(site)
+    ci = with_token(await create_token(site, Scope.JOBS, name="ci"))
+    answer = await site.ask("POST", "/v1/apply", document, **ci)
+    assert (answer.json["changed"], set(actions(answer).values())) == (0, {"unchanged"})
+    assert not any("notes" in change for change in answer.json["resource_changes"])
+    assert (site.node.state.resource_owners, site.node.state.cluster_alerts) == (owners, ("ops",))
 
 
 @pytest.mark.parametrize("scope", [Scope.ADMIN, Scope.JOBS])
