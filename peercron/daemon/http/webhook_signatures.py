@@ -103,15 +103,19 @@ def _standard_signatures(headers: Mapping[str, str], body: bytes, secret: bytes)
     if signed_s is None:
         return
     signed = b".".join((_sent(headers, "webhook-id"), time, body))
-    expected = b"v1," + b64encode(hmac.new(_standard_key(secret), signed, sha256).digest())
-    yield from [_Signature(given, expected, signed_s) for given in _sent(headers, STANDARD).split()]
+    encoded = secret.removeprefix(_TIMED_SECRET)
+    # Without its padding, the secret may be Base64 or plain text. A sender may have read it in either way.
+    for key in {_decoded(encoded + padding) or secret for padding in (b"", b"=" * (-len(encoded) % 4))}:
+        expected = b"v1," + b64encode(hmac.new(key, signed, sha256).digest())
+        yield from [_Signature(given, expected, signed_s) for given in _sent(headers, STANDARD).split()]
 
 
-def _standard_key(secret: bytes) -> bytes:
+def _decoded(text: bytes) -> bytes:
+    """Return the bytes that a text in Base64 stands for, or b"" if it is no such text."""
     try:
-        return b64decode(secret.removeprefix(_TIMED_SECRET), validate=True) or secret
+        return b64decode(text, validate=True)
     except Base64Error:
-        return secret
+        return b""
 
 
 def _seconds(text: bytes) -> int | None:

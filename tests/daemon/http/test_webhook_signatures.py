@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hmac
+from base64 import b64encode
 from hashlib import sha256
 
 import pytest
@@ -32,6 +33,26 @@ def test_the_example_of_github_is_valid() -> None:
 @pytest.mark.parametrize("late_s", [-TOLERANCE_S, 0, TOLERANCE_S])
 def test_the_example_of_standard_webhooks_is_valid_for_five_minutes(late_s: int) -> None:
     assert flaw_of_signature(STANDARD, [STANDARD_BODY], STANDARD_SECRET, SIGNED_S + late_s) == ""
+
+
+def signed_with(key: bytes) -> dict[str, str]:
+    signed = f"{STANDARD['webhook-id']}.{SIGNED_S}.".encode() + STANDARD_BODY
+    return STANDARD | {"webhook-signature": f"v1,{b64encode(hmac.digest(key, signed, sha256)).decode()}"}
+
+
+@pytest.mark.parametrize("size", [31, 32])
+@pytest.mark.parametrize("prefix", [b"whsec_", b""])
+def test_a_secret_in_base64_may_lack_its_padding(prefix: bytes, size: int) -> None:
+    key = bytes(range(size))
+    secret = prefix + b64encode(key).rstrip(b"=")
+    assert flaw_of_signature(signed_with(key), [STANDARD_BODY], secret, SIGNED_S) == ""
+    assert flaw_of_signature(signed_with(secret), [STANDARD_BODY], secret, SIGNED_S) == "", "its text is a key too"
+    assert flaw_of_signature(signed_with(key[1:]), [STANDARD_BODY], secret, SIGNED_S) != ""
+
+
+@pytest.mark.parametrize("secret", [b"whsec_", b"whsec_=", b"whsec_x", b"!"])
+def test_no_secret_gives_an_empty_key(secret: bytes) -> None:
+    assert flaw_of_signature(signed_with(b""), [STANDARD_BODY], secret, SIGNED_S) != ""
 
 
 def test_an_old_call_cannot_be_sent_again() -> None:
