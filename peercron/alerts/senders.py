@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import codecs
 import hashlib
 import hmac
+import io
 import json
 import re
 from collections.abc import Awaitable, Callable, Mapping
@@ -32,6 +32,7 @@ from peercron.system.host.file_status import is_file
 from peercron.system.host.references import Unresolved, resolve_reference
 from peercron.system.net.retry_after import retry_after_s
 from peercron.system.net.tls.extra_authorities import trust_for
+from peercron.system.text.decoding import without_byte_order_mark
 
 #: The time limit for sending a message is SEND_S, plus NOTICE_S for each notice in it. The shell command of a channel
 #: is killed after SEND_S, whatever the number of notices.
@@ -327,11 +328,8 @@ def _first_line(path: str) -> str:
     if not is_file(Path(path)):  # reading a pipe could wait for ever
         raise FileNotFoundError(f"there is no regular file {path}")
     with Path(path).open("rb") as file:
-        is_utf_16 = file.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-    with Path(path).open(encoding="utf-16" if is_utf_16 else "utf-8") as file:
-        text = file.read(SECRET_BYTES_MAX + 1)
-    if "://" in text:  # a receiver may have the byte-order mark of a key in its own copy
-        text = text.removeprefix("\ufeff")
+        data = without_byte_order_mark(file.read(4 * (SECRET_BYTES_MAX + 2)))  # a character has at most 4 bytes
+    text = io.TextIOWrapper(io.BytesIO(data), encoding="utf-8").read(SECRET_BYTES_MAX + 1)
     secret = next((line for each in text.splitlines() if (line := each.strip(" \t\"'"))), "")
     if len(text) > SECRET_BYTES_MAX and len(text.lstrip().splitlines()) < 2:
         raise ValueError(f"the first line of {path} is longer than {SECRET_BYTES_MAX} characters")

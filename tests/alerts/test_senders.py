@@ -215,6 +215,16 @@ async def test_the_file_of_a_url_may_come_from_windows(receiver, outbox, tmp_pat
     assert [path for path, _, _ in receiver.got] == ["/T0/secret"]
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+async def test_the_file_of_a_key_loses_its_byte_order_mark(receiver, outbox, tmp_path, encoding):
+    (tmp_path / "key").write_bytes("R0\r\n".encode(encoding))
+    for kind in (ChannelKind.PAGERDUTY, ChannelKind.WEBHOOK):
+        await send(outbox, Channel(kind, receiver.url, str(tmp_path / "key")), message())
+    (_, _, event), (_, headers, body) = receiver.got
+    assert json.loads(event)["routing_key"] == "R0"
+    assert headers["X-Peercron-Signature-256"] == f"sha256={hmac.new(b'R0', body, hashlib.sha256).hexdigest()}"
+
+
 async def test_a_webhook_is_signed_and_names_each_notice(receiver: Receiver, outbox: Outbox, tmp_path: Path) -> None:
     (tmp_path / "key").write_text("k\n")
     await send(outbox, Channel(ChannelKind.WEBHOOK, f"{receiver.url}/hook", str(tmp_path / "key")), message())

@@ -19,7 +19,7 @@ from peercron.system.config.fields import FIELDS, WORKER_FIELDS, Field, Kind, re
 from peercron.system.config.settings import HTTP_PORT_OFFSET
 from peercron.system.net.address import is_ip_address, join_address
 from peercron.system.net.node_urls import node_url
-from peercron.system.text.decoding import decode_text
+from peercron.system.text.decoding import decode_text, without_byte_order_mark
 
 #: Key -> the setting, of nodes if both have it. The units decide the two that are left out.
 OPTIONS: Final = {
@@ -93,6 +93,8 @@ def _credential(key: str, name: str) -> bytes:
     content = _content(name, key.removesuffix("_file").replace("_", " "))
     if len(content) > CREDENTIAL_BYTES_MAX:
         raise ValueError(f"{source} must have at most {CREDENTIAL_BYTES_MAX} bytes")
+    if key == "proxy_secret_file":
+        content = without_byte_order_mark(content)
     if not content.strip():
         raise ValueError(f"{source} is empty")
     if key == "token_file":

@@ -38,6 +38,7 @@ from peercron.system.net.address import (
     split_address,
 )
 from peercron.system.net.forward_proxy import ForwardProxy, read_proxy
+from peercron.system.text.decoding import without_byte_order_mark
 from peercron.units import format_duration, format_size, parse_duration_ms, parse_size
 
 HTTP_PORT_OFFSET = 1_000
@@ -606,10 +607,12 @@ class _SettingsReader(ValueReader):
         if path is None:
             return None
         try:
-            secret, warning = self.read_secret(path).strip(), readable_by_all(path)
+            content, warning = self.read_secret(path), readable_by_all(path)
         except OSError as error:
             self.wrong(key, cannot_read(path, error))
             return None
+        # The cluster's secret keeps its mark: other members, stored secrets and backups depend on each of its bytes.
+        secret = (without_byte_order_mark(content) if key == "proxy_secret_file" else content).strip()
         if not secret:
             self.wrong(key, f"{path} is empty")
             return None
@@ -688,7 +691,7 @@ class _SettingsReader(ValueReader):
                 risk = "every program and job at an address of --trusted-proxies can name any user"
                 advice = "let the proxy send a secret, and give --proxy-secret-file"
                 self.warn("no_proxy_secret", advised(f"{risk}; {advice}", change_setting("--proxy-secret-file")))
-        elif sign_in.secret == secret:
+        elif secret is not None and sign_in.secret == without_byte_order_mark(secret).strip():
             self.wrong("proxy_secret_file", f"has the secret of the cluster, which a proxy must not know; {make}")
         elif len(sign_in.secret) < SECRET_BYTES_ADVISED:
             self.wrong("proxy_secret_file", f"the secret must have at least {SECRET_BYTES_ADVISED} bytes; {make}")

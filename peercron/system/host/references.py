@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from peercron.system.text.decoding import without_byte_order_mark
+
 if TYPE_CHECKING:  # shepherds import this module, and must stay small
     from peercron.core.model.task_kinds import Reference
 
@@ -41,8 +43,10 @@ def resolve_reference(
 def read_secret(
     key: str, source: str, place: str, node: Mapping[str, str], stored: Mapping[str, str] = NONE_STORED
 ) -> str:
-    """Return a secret. The content of a file loses its trailing newlines. `node` has the variables of the node."""
+    """Return a secret. A file loses its byte-order mark and its trailing newlines. `node` has the node's variables."""
     data = read_bytes(key, source, place, node, stored)
+    if source in ("file", "credential"):
+        data = without_byte_order_mark(data)
     return os.fsdecode(data if source == "env" else data.rstrip(b"\r\n"))
 
 

@@ -6,12 +6,16 @@ guess would change names and commands silently.
 
 from __future__ import annotations
 
+import codecs
 import re
+from contextlib import suppress
 from json import detect_encoding
 
 _BYTE_ORDER_MARK = "\ufeff"
 #: Matches CR LF, and also CR CR LF, which results if a file is converted to Windows line ends twice.
 _LINE_END = re.compile(r"\r{1,2}\n")
+_WIDE_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
+_CONTROL = re.compile(r"[\x00-\x08\x0e-\x1f]")
 
 
 class TextError(ValueError):
@@ -41,6 +45,22 @@ def decode_text(data: bytes, *, keep_invalid: bool = False) -> str:
         return data.decode(encoding).removeprefix(_BYTE_ORDER_MARK)
     except UnicodeDecodeError as error:
         raise TextError(f"looks like {encoding.upper()}, but is damaged at byte {error.start + 1}") from None
+
+
+def without_byte_order_mark(secret: bytes) -> bytes:
+    r"""Return the content of a secret's file without a byte-order mark, and in UTF-8 if the mark says UTF-16 or UTF-32.
+
+    A key may be random bytes that begin like such a mark. So it must also look like text: each character of ASCII has a
+    zero byte in these encodings.
+
+    >>> without_byte_order_mark("key".encode("utf-16")), without_byte_order_mark(b"caf\xe9")
+    (b'key', b'caf\xe9')
+    """
+    if secret.startswith(_WIDE_MARKS) and b"\0" in secret:
+        with suppress(TextError):
+            if not _CONTROL.search(text := decode_text(secret)):
+                return text.encode()
+    return secret.removeprefix(codecs.BOM_UTF8)
 
 
 def has_invalid_bytes(text: str) -> bool:

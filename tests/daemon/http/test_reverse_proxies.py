@@ -187,3 +187,11 @@ async def test_a_user_may_have_32_kib_of_groups_and_learns_what_to_do_beyond(sta
     site, user = await start_site(**SIGN_IN), {"X-User": "ada", "X-Groups": ",ops".rjust(size, "x")}
     async with site.session.get(f"{site.url}/v1/jobs", headers=user) as answer:
         assert (answer.status, "only the groups that peercron needs" in await answer.text()) == (status, status != 200)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+async def test_the_secret_of_a_proxy_loses_its_byte_order_mark(start_site, tmp_path, encoding):
+    (path := tmp_path / "windows").touch(0o600)
+    path.write_bytes(f"{'p' * 32}\r\n".encode(encoding))
+    site = await start_site(**SIGN_IN, proxy_secret_file=str(path))
+    assert site.node.settings.sign_in.secret == b"p" * 32

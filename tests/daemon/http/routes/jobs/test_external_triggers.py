@@ -144,6 +144,19 @@ async def test_calls_of_known_services_run_the_job_with_the_unchanged_payload(ho
     assert answer.status == (202 if sender == "GitLab" else 403)  # GitLab's token does not sign the body
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+async def test_the_file_of_a_secret_may_come_from_windows(hooked: Site, tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "secret").write_bytes(f"{SECRET}\r\n".encode(encoding))
+    assert (await hooked.ask("POST", "/v1/hooks/hooked", headers={"X-Gitlab-Token": SECRET})).status == 202
+
+
+async def test_a_pool_of_size_0_holds_runs_back_without_refusing_calls(site: Site) -> None:
+    await site.ask("PUT", "/v1/pools/deploys", {"size": 0})
+    await put(site, "hooked", webhook=True, overlap="queue_all", pool="deploys")
+    answers = [await site.ask("POST", "/v1/hooks/hooked") for _ in range(5)]
+    assert {(answer.status, answer.json["state"]) for answer in answers} == {(202, "queued")}
+
+
 async def test_a_signed_call_without_an_event_may_have_fields_that_cannot_be_params(hooked: Site) -> None:
     body = b'{"@type": "Alert", "content-type": "text", "host": "db"}'
     headers = JSON | {"X-Hub-Signature-256": f"sha256={hmac_of(body)}"}

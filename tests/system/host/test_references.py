@@ -1,0 +1,25 @@
+"""The file of a secret loses its byte-order mark, and keeps all other bytes."""
+
+import os
+
+import pytest
+
+from peercron.system.host.references import read_secret
+
+WINDOWS = ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"]
+
+
+@pytest.mark.parametrize("encoding", WINDOWS)
+@pytest.mark.parametrize("secret", ["tiger", " Grüße\tvon 备份\r\nzwei"])
+def test_a_file_and_a_credential_lose_their_byte_order_mark(tmp_path, encoding, secret):
+    (tmp_path / "db").write_bytes(f"\ufeff{secret}\r\n".encode(encoding))
+    assert os.fsencode(read_secret("", "file", str(tmp_path / "db"), {})) == secret.encode()
+    assert os.fsencode(read_secret("", "credential", "db", {"CREDENTIALS_DIRECTORY": str(tmp_path)})) == secret.encode()
+
+
+@pytest.mark.parametrize(
+    "data", [b"caf\xe9", b"a\0b\0", b"a\xef\xbb\xbf", b"\xff\xfe\x91\x4e\x37\x62", b"\xff\xfe\x01\0", b"\xfe\xff\0"]
+)
+def test_a_key_of_random_bytes_stays_as_it_is(tmp_path, data):
+    (tmp_path / "key").write_bytes(data)
+    assert os.fsencode(read_secret("", "file", str(tmp_path / "key"), {})) == data
