@@ -281,3 +281,5 @@ URGENT_ITEMS: Final = from_level(7)
 UNREPAIRED_FLOWS: Final = from_level(7)
 #: The retry of a flow gives its first step the payload of its webhook call, and is refused beside too many others.
 WHOLE_FLOW_RETRIES: Final = from_level(7)
+#: A stored cron expression can have a range that wraps around, where older levels store a list.
+WRAPPING_RANGES: Final = from_level(7)

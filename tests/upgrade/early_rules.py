@@ -57,6 +57,7 @@ TESTS: Final = {
         "core/apply/test_refused_defaults.py::test_at_level_6_the_step_fails_and_its_retry_succeeds_after_the_upgrade",
         "core/apply/test_signature_defaults.py::test_a_reported_secret_is_not_inherited_from_level_7_on",
         "daemon/background/test_problem_watcher.py::test_a_full_disk_has_a_problem_of_its_own_from_level_7_on",
+        "core/schedule/test_wrapping_ranges.py::test_a_cluster_at_level_6_gets_lists",
         "core/queries/flows/test_step_results.py::test_a_python_step_is_asked_for_any_value_from_level_7_on",
         "core/queries/flows/test_step_results.py::test_a_step_by_hand_misses_only_an_object_from_level_7_on",
         "testing/test_steps_like_calls.py::test_a_call_leaves_a_number_for_its_flow_from_level_7_on",

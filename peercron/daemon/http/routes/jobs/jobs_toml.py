@@ -165,7 +165,7 @@ async def _read_document(request: web.Request, prune: bool) -> tuple[JobsDocumen
         raise ConfigError(
             [Problem("owner", "required with prune, which deletes the jobs of this owner that are not in the file")]
         )
-    if (level := node_of(request).state.level) not in rules.SCRIPT_NAMES:
+    if (level := node_of(request).state.level) not in rules.WRAPPING_RANGES:
         specs = await list_cooperatively(_for_level(spec, level) for spec in document.specs)
         document = replace(document, specs=tuple(specs))
     return document, not is_older_import(request, body, prune=prune)
