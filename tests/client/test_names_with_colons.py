@@ -42,7 +42,7 @@ async def test_a_lock_or_a_queue_says_what_to_write_instead(client: Client, site
     ):
         queue = client.queue(name)
         for use in (client.lock(name).acquire, client.lock(name, permits=2).acquire, queue.receive, queue.status):
-            with pytest.raises(ConfigError, match=f"must be letters, digits, .*{advice}$"):
+            with pytest.raises(ConfigError, match=f"must be ASCII letters, digits, .*{advice}$"):
                 await use()
 
 

@@ -68,7 +68,7 @@ def set_secret(name: str) -> None:
     if click.get_current_context().args or "=" in name:
         raise click.UsageError(f"the value must not be an argument, which other users can see; use: {_FROM_FILE}")
     if not all(map(is_valid_name, name.split("/", 1))):
-        raise click.UsageError("NAME must be like dsn or shop/dsn, with letters, digits, '.', '_' and '-'")
+        raise click.UsageError("NAME must be like dsn or shop/dsn, with ASCII letters, digits, '.', '_' and '-'")
     options = options_of()
     saved = options.call(api.PUT, api.SecretBody(_read_value(name)), name_parameters("secret", name))
     outcome = "created" if saved["created"] else "changed, from the next attempt on"

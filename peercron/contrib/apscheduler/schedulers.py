@@ -85,7 +85,8 @@ class Clustered(base.BaseScheduler):
         self._notify = (notify,) if isinstance(notify, str) else tuple(notify)
         for name in (namespace, *self._notify):
             if not is_valid_name(name):
-                raise ValueError(f"namespace and notify must be names of letters, digits, '.', '_' and '-': {name!r}")
+                form = "ASCII letters, digits, '.', '_' and '-'"
+                raise ValueError(f"namespace and notify must be names of {form}: {name!r}")
         self._claimer: Claimer | None = None
         self._claimer_thread: threading.Thread | None = None
         #: Id of a job that the caller has given no id, and that is in no store yet -> whether it runs at once.

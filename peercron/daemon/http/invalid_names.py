@@ -20,7 +20,7 @@ def name_problem(part: str, text: str) -> Problem:
     >>> name_problem("name", "user:42").message.rpartition(": ")[2]
     "'user:42'; write user-42"
     """
-    form = f"must be letters, digits, '.', '_' and '-', at most {NAME_LENGTH_MAX} characters"
+    form = f"must be ASCII letters, digits, '.', '_' and '-', at most {NAME_LENGTH_MAX} characters"
     similar = re.sub("[^A-Za-z0-9._-]+", "-", text).strip(".-")
     advice = f"write {similar}" if text.isascii() and is_valid_name(similar) else "write its hash or its id instead"
     return Problem(part, f"{form}, and must not start with '.' or '-': {text!r:.99}; {advice}")

@@ -100,7 +100,9 @@ _Role = Annotated[
 
 def _name(given: Any) -> str:
     if not isinstance(given, str) or (given and not NAME_PATTERN.fullmatch(given)):
-        raise ValueError("must have at most 128 letters, digits, '.', '-' or '_', and start with a letter or digit")
+        raise ValueError(
+            "must have at most 128 ASCII letters, digits, '.', '-' or '_', and start with a letter or digit"
+        )
     return given
 
 

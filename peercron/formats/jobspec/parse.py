@@ -242,12 +242,12 @@ def _read_jobs(
 def _definition(table: JobTable, owner: str, add_problem: AddProblem) -> Definition:
     # Unicode can write ä as one character or as two. Both must give the same name.
     name = normalize("NFC", table.name.strip())
-    for key, text, is_valid in (
-        ("name", name, is_valid_job_name),
-        ("namespace", table.namespace, is_valid_name),
+    for key, text, is_valid, letters in (
+        ("name", name, is_valid_job_name, "letters"),
+        ("namespace", table.namespace, is_valid_name, "ASCII letters"),
     ):
         if not is_valid(text):
-            form = f"1 to {limits.NAME_LENGTH_MAX} letters, digits, dots, dashes and underscores"
+            form = f"1 to {limits.NAME_LENGTH_MAX} {letters}, digits, dots, dashes and underscores"
             instead = _NOT_IN_NAMES.sub("-", text).strip("-.")
             hint = f"; write {instead}" if is_valid(instead) else ""
             add_problem(key, f"must be {form}, and must not start with a dot or a dash{hint}")

@@ -15,7 +15,10 @@ from peercron.formats.jobspec.problems import AddProblem
 
 SOURCES = ("file", "env", "credential", "secret")
 FORMS = "one of {file = …}, {env = …}, {credential = …} and {secret = …}"
-SECRET_NAME = 'must be a name like "dsn", without a namespace: a job can use only the secrets of its own'
+SECRET_NAME = (
+    """must be a name like "dsn", of ASCII letters, digits, '.', '_' and '-', and without a namespace: """
+    "a job can use only the secrets of its own"
+)
 
 
 def parse_reference(

@@ -218,7 +218,7 @@ def _entry(name: str, value: object, add_problem: AddProblem) -> Iterator[EnvEnt
     """Check an environment variable, and yield its entry. Yields nothing if the value has none of the allowed forms."""
     key = f"env.{name}"
     if not _VARIABLE.fullmatch(name):
-        add_problem(key, "the name must be letters, digits and underscores, and must not start with a digit")
+        add_problem(key, "the name must be ASCII letters, digits and underscores, and must not start with a digit")
     if name.startswith(RESERVED_PREFIX):
         add_problem(key, f"the name must not start with {RESERVED_PREFIX}: peercron sets these variables itself")
     mask = True

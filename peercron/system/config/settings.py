@@ -376,7 +376,8 @@ class ValueReader:
         if name and not NAME_PATTERN.fullmatch(name):
             self.wrong(
                 "name",
-                f"{name!r}: must have at most 128 letters, digits, '.', '-' or '_', and start with a letter or digit",
+                f"{name!r}: must have at most 128 ASCII letters, digits, '.', '-' or '_', "
+                "and start with a letter or digit",
             )
         return name
 

@@ -40,7 +40,7 @@ def test_an_invalid_lock_name_is_refused(shell: Shell) -> None:
         "must be NAME (in the namespace default) or NAMESPACE/NAME, with one slash, got 'a/b/c'" in wrong.stderr,
     ) == (2, True)
     wrong = shell("lock", "show", "ops/a b")
-    assert (wrong.exit_code, "name: must be letters, digits" in wrong.stderr) == (2, True)
+    assert (wrong.exit_code, "name: must be ASCII letters, digits" in wrong.stderr) == (2, True)
 
 
 @pytest.mark.parametrize(

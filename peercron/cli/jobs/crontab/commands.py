@@ -42,7 +42,8 @@ def _checked_groups(_context: click.Context, _option: click.Parameter, groups: t
 
     for group in groups:
         if not is_valid_name(group):
-            raise click.BadParameter(f"{group!r} must be letters, digits, '.', '_' and '-'; repeat the option for more")
+            form = "ASCII letters, digits, '.', '_' and '-'"
+            raise click.BadParameter(f"{group!r} must be {form}; repeat the option for more")
     return groups
 
 

@@ -50,7 +50,7 @@ def _why_cron_skips(path: Path) -> str:
     if kind is not None and not kind.system:  # in the spool, a file has the name of its user
         return "`crontab` has left it behind" if path.name.startswith("tmp.") else ""
     if not _NAME.fullmatch(path.name):
-        return "its name may have only letters, digits, '_' and '-'"
+        return "its name may have only ASCII letters, digits, '_' and '-'"
     if kind is None or not kind.in_place:  # a copy has lost its owner
         return ""
     if path.lstat().st_uid != 0 or path.stat().st_uid != 0:

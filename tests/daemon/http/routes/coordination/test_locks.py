@@ -53,7 +53,7 @@ async def test_an_invalid_lock_name_is_rejected(site: Site) -> None:
     for path in ("/v1/locks/ops/a%2Fb", "/v1/locks/-ops/a", "/v1/fence/a/b/c"):
         answer = await site.get(path)
         assert (answer.status, answer.json["code"]) == (422, "invalid")
-        assert "must be letters, digits" in answer.json["detail"]
+        assert "must be ASCII letters, digits" in answer.json["detail"]
 
 
 async def test_a_lock_is_exclusive_until_it_is_released(site: Site) -> None:
