@@ -9,11 +9,11 @@ from itertools import chain
 
 from peercron.core.apply.calendars import after_edit
 from peercron.core.cluster_state import ClusterState
-from peercron.core.expressions.node_filter import comparisons_of
+from peercron.core.expressions.node_filter import comparisons_of, matches
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import VOTING
-from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Mode, Overlap
+from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Expect, Mode, Overlap
 from peercron.core.model.task_kinds import ApplicationTask, Background, CommandTask
 from peercron.core.model.triggers import (
     TIMED,
@@ -74,12 +74,42 @@ def preview(
 
     `planned`: the other definitions of the same file, by key. `runs`: how many of the next runs are shown.
     """
-    found = [*notes_on_join(state, definition, planned or {}, now_ms), *notes(state, definition, now_ms, new=new)]
-    found += _notes_on_flows_of_items(state, definition, planned or {})
+    found = notes_on_change(state, definition, now_ms, uid, new=new, planned=planned or {})
     found += Inheritance(state, planned or {definition.key: definition}).notes(definition)
-    found[:0] = notes_on_edit(state, uid, definition, now_ms)
     view = schedule_view(state, definition, now_ms, uid, runs)
     return view | {"notes": found} if found else view
+
+
+def notes_on_change(
+    state: ClusterState,
+    definition: Definition,
+    now_ms: int,
+    uid: str,
+    *,
+    new: bool,
+    planned: Mapping[str, Definition],
+    searches_slots: bool = True,
+) -> list[str]:
+    """Return the notes of `preview`, without those on inherited params.
+
+    `searches_slots`: False leaves out the notes that take long, if the job `has_slots_to_search`.
+    """
+    found = list[str]()
+    if searches_slots:
+        found += [*notes_on_edit(state, uid, definition, now_ms), *notes_on_join(state, definition, planned, now_ms)]
+    found += notes(state, definition if searches_slots else replace(definition, expect=Expect()), now_ms, new=new)
+    return [*found, *_notes_on_flows_of_items(state, definition, planned)]
+
+
+def has_slots_to_search(state: ClusterState, definition: Definition, uid: str) -> bool:
+    """Return whether the notes need a search of slots: for a gap, for the pairs of a join, or for an edit."""
+
+    def timing(each: Definition) -> object:
+        return each.trigger, each.include, each.exclude, each.move
+
+    has_gaps = bool(definition.expect.success_ms) and isinstance(definition.trigger, TIMED)
+    is_edit = uid in state.jobs and timing(state.jobs[uid].definition) != timing(definition)
+    return has_gaps or is_edit or len(definition.after) > 1
 
 
 def notes_on_edit(state: ClusterState, uid: str, definition: Definition, now_ms: int) -> list[str]:
@@ -128,7 +158,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     """Yield notes on a new or changed definition that is valid, but may not do what its author wants."""
     trigger, task = definition.trigger, definition.task
     if isinstance(task, ApplicationTask):
-        yield from _notes_on_channels(state, definition)
+        yield from notes_on_obstacles(state, definition, now_ms)
         return
     if mistake := likely_mistake(trigger):
         yield f"schedule: {mistake}"
@@ -138,31 +168,38 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
         and next_slot(schedule_of(Job("", definition, 0, 0, 0), state.calendars), now_ms, "") is None
     ):
         yield "not_after: the schedule has no further slot up to this date, so the job runs only by hand"
-    yield from _notes_on_exit_codes(definition)
     if isinstance(trigger, AtTrigger) and trigger.at_ms <= now_ms and definition.move is None:
         late = _fate_of_late_slot(definition, now_ms - trigger.at_ms)
         result = late if new else f"`peercron job explain {definition.name}` says what happened"
         yield f"{format_instant(trigger.at_ms)} has passed: {result}"
     if isinstance(trigger, ManualTrigger) and not definition.after and not definition.queue:
         yield "no schedule and no other trigger: the job runs only by hand, with `peercron job run`"
-    yield from _notes_on_channels(state, definition)
-    if definition.mailto and (wrong := invalid_address(definition.mailto)) is not None:
-        yield f"mailto: {wrong!r:.80} is not an address like ops@example.org, so the output is not mailed"
-    if trouble := calendar_trouble(state, Job("", definition, 0, 0, 0), now_ms):
-        yield f"calendar: {trouble.what}; {trouble.advice}"
     if isinstance(trigger, HookTrigger | EventTrigger | QueueTrigger) and definition.overlap is Overlap.FORBID:
         event = {HookTrigger: "a call of the webhook", EventTrigger: "an event", QueueTrigger: "an item"}[type(trigger)]
         yield f'overlap: {event} that comes during a run starts no run; with overlap = "queue_all" it waits'
     yield from _notes_on_lock_per(definition)
     yield from _notes_on_rolling(definition)
-    yield from _notes_on_barrier(state, definition)
-    yield from _notes_on_standby(state, definition)
     yield from _notes_on_gaps(state, definition, now_ms)
     yield from _notes_on_flows(state, definition)
     if isinstance(task, CommandTask):
         yield from _notes_on_command(task)
     yield from notes_on_http(task)
     yield from notes_on_secrets(task)
+    yield from notes_on_obstacles(state, definition, now_ms)
+
+
+def notes_on_obstacles(state: ClusterState, definition: Definition, now_ms: int) -> Iterator[str]:
+    """Yield the notes on what keeps a key from its effect, such as a missing pool. Unchanged jobs get them too."""
+    yield from _notes_on_channels(state, definition)
+    if isinstance(definition.task, ApplicationTask):
+        return
+    yield from _notes_on_exit_codes(definition)
+    if definition.mailto and (wrong := invalid_address(definition.mailto)) is not None:
+        yield f"mailto: {wrong!r:.80} is not an address like ops@example.org, so the output is not mailed"
+    if trouble := calendar_trouble(state, Job("", definition, 0, 0, 0), now_ms):
+        yield f"calendar: {trouble.what}; {trouble.advice}"
+    yield from _notes_on_barrier(state, definition)
+    yield from _notes_on_standby(state, definition)
     yield from notes_on_stored_secrets(state, definition)
     yield from _notes_on_tags(state, definition)
     yield from (_notes_on_workers if definition.workers else _notes_on_nodes)(state, definition)
@@ -238,9 +275,9 @@ def _notes_on_standby(state: ClusterState, definition: Definition) -> Iterator[s
 def _notes_on_channels(state: ClusterState, definition: Definition) -> Iterator[str]:
     if definition.notify != NOBODY and not definition.notify.to:
         yield "notify: without `to`, nobody gets alerts; a job's own `notify` replaces the one in [defaults]"
-    if unknown := [name for name in definition.notify.to if name not in state.channels]:
+    for name in [name for name in definition.notify.to if name not in state.channels]:
         ask = whom_to_ask(state, definition.key)
-        yield f"notify: there is no channel {unknown[0]}; `peercron channel set {unknown[0]} …` creates it{ask}"
+        yield f"notify: there is no channel {name}; `peercron channel set {name} …` creates it{ask}"
 
 
 def _notes_on_exit_codes(definition: Definition) -> Iterator[str]:
@@ -368,6 +405,7 @@ def _notes_on_workers(state: ClusterState, definition: Definition) -> Iterator[s
     if unknown:
         yield f"nodes: there is no worker {', '.join(unknown)} in {', '.join(definition.workers)}"
     elif definition.where and not any(
-        is_candidate(state, definition, each) for each in each_node_for(state, definition)
+        matches(definition.where, each.info) and is_candidate(state, definition, each)  # `matches` is much faster
+        for each in each_node_for(state, definition)
     ):
         yield f"where: no worker of {', '.join(definition.workers)} matches, so the job cannot run"
