@@ -253,6 +253,8 @@ UNNAMED_HOLDERS: Final = from_level(6)
 
 #: A node says which file has appeared or disappeared, so that a file in a shared folder starts its job once.
 FILE_IDENTITIES: Final = from_level(7)
+#: Without a file, a deleted job returns only with a task that it has had.
+RETURNING_TASKS: Final = from_level(7)
 #: A step does not inherit a default of its flow's first job that it would refuse.
 FITTING_DEFAULTS: Final = from_level(7)
 #: A step does not inherit a secret from a signature that a process of an older release has reported.

@@ -115,7 +115,7 @@ def put_job(state: ClusterState, command: PutJob) -> Verdict:
     if command.minds_owner and present is not None and overwrites(present, command.definition):
         return refuse(state.index, Refusal.CONFLICT, "other_owner", "job", present.key, present.definition.owner)
     is_absent = present is None
-    if is_absent and (present := _returned(state, command.definition, is_applied=False)) is not None:
+    if is_absent and (present := _returned(state, command.definition, is_applied=False, is_file=False)) is not None:
         restore_job_order(state, len(state.jobs) - 1)
     job = _put(state, present, command.definition, uid=f"{state.index:x}")
     if is_absent:
@@ -228,7 +228,7 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
     staying, returnable, parameters = len(state.jobs), len(state.returnable_jobs), dict(command.parameters)
     for at, (key, definition) in enumerate(wanted.items()):
         before = find(state, key)
-        present = before or _returned(state, definition, is_applied=True)
+        present = before or _returned(state, definition, is_applied=True, is_file=command.is_file)
         job = _put(state, present, definition, uid=f"{state.index:x}-{at}", is_applied=True, moves=moves)
         if present is not before:
             _skip_done_slot(state, job, statuses.get(key))
@@ -497,9 +497,9 @@ def _create(state: ClusterState, definition: Definition, uid: str, *, is_applied
     return _add(state, job)
 
 
-def _returned(state: ClusterState, definition: Definition, *, is_applied: bool) -> Job | None:
+def _returned(state: ClusterState, definition: Definition, *, is_applied: bool, is_file: bool) -> Job | None:
     """Bring back the deleted job of this name and owner as it was, if any. Call `restore_job_order` afterwards."""
-    deleted = returning_job(state, definition, is_applied=is_applied)
+    deleted = returning_job(state, definition, is_applied=is_applied, is_file=is_file)
     if deleted is None:
         return None
     job = _add(state, bring_back(state, deleted))

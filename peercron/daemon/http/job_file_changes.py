@@ -143,7 +143,7 @@ def _differences(
     for key, spec in specs.items():
         job = find(state, former_keys.get(key, key))
         if job is None:
-            returns = returning_job(state, spec.definition, now_ms) is not None
+            returns = returning_job(state, spec.definition, now_ms, is_file=is_file) is not None
             yield {"job": key, "action": "create", "returns": True} if returns else {"job": key, "action": "create"}
             continue
         change = difference(job, spec, now_ms, is_file=is_file)

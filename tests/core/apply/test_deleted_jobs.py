@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from peercron.core.apply import deleted_jobs, ledger
@@ -15,6 +17,7 @@ from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Mode, Move
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
 from peercron.core.planner.cursors import backlog_fire, next_fire
 from peercron.core.row_copies import replace
@@ -220,3 +223,41 @@ def test_a_flow_that_a_prune_has_cancelled_can_be_retried_with_its_params() -> N
     done(state, both)
     done(state, RetryFlow(flow_id))
     assert [(run.job_key, run.params) for run in state.runs.values()] == [("default/next", (("db", "staging"),))]
+
+
+@pytest.mark.parametrize(
+    ("keys", "returns"),
+    [
+        ({"timeout_ms": HOUR}, True),
+        ({"task": CommandTask(shell="first")}, True),
+        ({"task": CommandTask(script="#!/bin/sh", script_name="second.sh")}, True),
+        ({"task": CommandTask(shell="other")}, False),
+        ({"params": (("customer", "bob"),)}, False),
+    ],
+)
+def test_without_a_file_a_job_returns_only_with_a_task_that_it_has_had(
+    state: ClusterState, keys: dict[str, Any], returns: bool
+) -> None:
+    for task in (CommandTask(shell="first"), CommandTask(script="#!/bin/sh"), JOB.task):
+        done(state, PutJob(replace(JOB, task=task), paused=True))
+    uid = done(state, DeleteJob(JOB.key)).value
+    done(state, PutJob(replace(JOB, **keys)))
+    assert (job(state).uid == uid, job(state).paused) == (returns, returns)
+
+
+@pytest.mark.parametrize(("target", "returns"), [("shop:bill", True), ("shop:remind", False)])
+def test_python_code_brings_a_job_back_only_with_its_function(state: ClusterState, target: str, returns: bool) -> None:
+    done(state, ApplyJobs((replace(JOB, task=ClassTask("shop:bill")),), "shop", paused=((JOB.key, True),)))
+    done(state, ApplyJobs((), "shop"))
+    done(state, ApplyJobs((replace(JOB, task=ClassTask(target, cwd="/srv/v2"), params=(("vat", "19"),)),), "shop"))
+    assert job(state).paused is returns
+
+
+@pytest.mark.parametrize(("level", "is_file"), [(6, False), (7, True)])
+def test_any_task_brings_a_job_back_through_a_file_or_at_level_6(level: int, is_file: bool) -> None:
+    state, other = cluster("a"), replace(JOB, task=CommandTask(shell="other"))
+    state.level = level
+    commit(state, JOB)
+    uid = done(state, DeleteJob(JOB.key)).value
+    done(state, ApplyJobs((other,), "shop", is_file=True) if is_file else PutJob(other))
+    assert job(state).uid == uid

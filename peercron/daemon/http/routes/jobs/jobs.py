@@ -17,13 +17,15 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import DeleteJob, FailBack, MoveJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.runs import RunJob
+from peercron.core.model.deleted_jobs import DeletedJob
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import timezone_of
+from peercron.core.names import short_name
 from peercron.core.preconditions import ANY_REVISION
 from peercron.core.queries.flows.unrepaired_flows import count_problems
-from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.deleted_jobs import has_had_task, returning_job
 from peercron.core.queries.nodes.job_nodes import owner
 from peercron.core.reasons import coded, words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
@@ -289,11 +291,17 @@ def _merge(target: Any, patch: Any) -> Any:
 async def _put_job(
     request: web.Request, spec: JobSpec, *, revision: int | None, status: int = 200, minds_owner: bool = False
 ) -> Reply[api.JobView]:
-    state, now_ms = node_of(request).state, request.app[CLOCK].wall_ms()
-    uid = state.job_uids.get(spec.key, "")
+    state = node_of(request).state
+    if spec.definition.owner and state.level in rules.RETURNING_JOBS and state.level not in rules.RETURNING_TASKS:
+        state = await fresh_state(request)  # another node may have just deleted the job
+    uid, now_ms = state.job_uids.get(spec.key, ""), request.app[CLOCK].wall_ms()
     notes = notes_on_edit(state, uid, spec.definition, now_ms)
-    if (deleted := returning_job(state, spec.definition, now_ms, is_applied=False)) is not None:
-        uid, notes = deleted.job.uid, [note_on_return(deleted)]
+    if (deleted := returning_job(state, spec.definition, now_ms, is_applied=False, is_file=False)) is not None:
+        if spec.paused is None and not has_had_task(deleted, spec.definition):
+            spec = replace(spec, paused=False)  # below RETURNING_TASKS, the job returns; at least it must run
+        uid, notes = deleted.job.uid, _notes_on_return(deleted, spec, now_ms)
+    elif returning_job(state, spec.definition, now_ms, is_applied=False) is not None:
+        notes = ["this is a new job, without the history of the deleted job, which had another task"]
     elif not uid:
         notes = notes_on_namesake(spec.definition, owners_of_deleted_jobs(state, now_ms, spec.key))
     spec = status_for_level(state, spec, spec.key, now_ms)
@@ -304,6 +312,13 @@ async def _put_job(
     if notes := [*notes, *notes_on_concurrency(visible_node(request).state, [spec]).values()]:
         reply.body["notes"] = [*notes, *reply.body.get("notes", ())]
     return reply
+
+
+def _notes_on_return(deleted: DeletedJob, spec: JobSpec, now_ms: int) -> list[str]:
+    job, notes = deleted.job, [note_on_return(deleted)]
+    if spec.paused is None and job.paused and not 0 < job.pause_end_ms <= now_ms:
+        notes.append(f"it stays paused; `peercron job resume {short_name(job.key)}` ends that")
+    return notes
 
 
 async def _saved_job(request: web.Request, key: str, *, new: bool, status: int, located: bool) -> Reply[api.JobView]:
