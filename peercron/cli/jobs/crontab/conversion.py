@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from hashlib import blake2b
@@ -173,13 +174,16 @@ class _Converter:
         if entry.quiet:
             differences.append("the - at the start keeps cron from logging the command; peercron records every run")
         table = self._table(entry, schedule.expression, command)
+        of_flags = list(_notes_on_flags(entry.flags, table))
+        differences += [note for differs, note in of_flags if differs]
+        remarks = [note for differs, note in of_flags if not differs]
         try:
             read_job(table)
         except ConfigError as error:
             return _cannot(entry.number, *map(str, error.problems))
         self.jobs.append(table)
         result = Result.DIFFERS if differences else Result.IMPORTED
-        notes = (*differences, *schedule.remarks, *command.remarks)
+        notes = (*differences, *remarks, *schedule.remarks, *command.remarks)
         return Line(entry.number, result, table["name"], notes, refused=entry.quiet, command=command.text)
 
     def _table(self, entry: Entry, schedule: str, command: CommandText) -> dict[str, Any]:
@@ -204,8 +208,8 @@ class _Converter:
             table["mode"] = "parallel"
         if options.nodes:
             table["nodes"] = list(options.nodes)
-        # Cron starts a command even if its previous run is still active.
-        return table | {"overlap": "allow"}
+        # Without -s, cron starts a command even if its previous run is still active.
+        return table | {"overlap": "forbid" if "s" in entry.flags else "allow"}
 
     def _name(self, entry: Entry) -> str:
         """Derive a job name from the host, the user and the line. Duplicate lines get a suffix such as "-2"."""
@@ -218,6 +222,21 @@ class _Converter:
         name = f"{slug}-{blake2b(content, digest_size=3).hexdigest()}"
         self.names[name] = self.names.get(name, 0) + 1
         return name if self.names[name] == 1 else f"{name}-{self.names[name]}"
+
+
+def _notes_on_flags(flags: str, job: dict[str, Any]) -> Iterator[tuple[bool, str]]:
+    """Yield for each flag before a command whether its job differs from cron, and a note."""
+    if "n" in flags and "mailto" in job:
+        advice = "to hear only of failures, use `notify` instead of MAILTO"
+        yield True, f"with -n, cron mails only after a failure; peercron also mails the output of a success; {advice}"
+    elif "n" in flags:
+        yield False, "-n has no effect: without MAILTO, peercron mails no output; to hear of failures, use `notify`"
+    if "q" in flags:
+        yield True, "-q keeps cron from logging the command; peercron records every run"
+    if "s" in flags and job.get("mode") == "parallel":
+        yield True, '-s becomes overlap = "forbid": while the command runs on one host, a start is skipped on all hosts'
+    elif "s" in flags:
+        yield False, '-s becomes overlap = "forbid": a start is skipped while the last run is alive'
 
 
 def _notes_on_value(setting: Setting) -> list[str]:

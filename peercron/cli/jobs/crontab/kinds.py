@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import PurePath
 
-from peercron.cli.jobs.crontab.entries import Entry, read_lines
+from peercron.cli.jobs.crontab.entries import FLAGS, Entry, read_lines
+from peercron.cli.jobs.crontab.known_words import PROGRAMS, USERS
 
 #: The folders for user crontabs on Debian, SUSE, Red Hat, BSD and Alpine. Each file is named after its user.
 _SPOOLS = (
@@ -23,29 +24,6 @@ _SPOOLS = (
     ("var", "cron", "tabs"),
     ("etc", "crontabs"),
 )
-#: Users that Debian, its packages and Red Hat create. They count as users even if they don't exist on this host,
-#: because the crontab may come from another host.
-_USERS = frozenset(
-    {
-        "root", "daemon", "bin", "sys", "games", "man", "lp", "mail", "news", "uucp", "proxy", "www-data",
-        "backup", "list", "irc", "nobody", "apache", "nginx", "postgres", "mysql", "logcheck", "munin", "smmsp",
-        "amavis", "clamav", "debian-spamd", "nagios", "icinga", "zabbix", "git", "redis", "asterisk", "jenkins",
-        "gitlab-runner", "debian-tor", "debian-transmission", "postfix", "dovecot", "vmail", "named", "bind",
-        "ubuntu", "debian", "ec2-user", "vagrant",
-    }
-)  # fmt: skip
-#: Common first words of crontab commands. They count as programs even if they are not installed on this host.
-_PROGRAMS = frozenset(
-    {
-        "[", ".", ":", "awk", "bash", "cat", "cd", "certbot", "chmod", "chown", "chronic", "command", "cp",
-        "curl", "date", "docker", "docker-compose", "echo", "env", "eval", "exec", "export", "false", "find",
-        "flock", "for", "git", "gzip", "if", "ionice", "java", "kill", "ls", "mail", "make", "mkdir", "mv",
-        "mysql", "mysqldump", "nice", "node", "nohup", "npm", "perl", "pg_dump", "php", "printf", "python",
-        "python2", "python3", "rm", "rsync", "ruby", "run-parts", "sed", "service", "sh", "sleep", "source",
-        "ssh", "su", "sudo", "systemctl", "tar", "test", "timeout", "touch", "true", "[[", "wget", "while",
-        "zsh",
-    }
-)  # fmt: skip
 #: Matches text that typically begins a shell command and is hardly ever an argument. A word before such text is taken
 #: as a user name, like `ops` in `ops cd /srv && ./run`.
 _SHELL_SYNTAX = re.compile(r"\(|\{ |\[\[? |test -|if |cd /|command -")
@@ -140,7 +118,7 @@ def _numbers(signs: Iterable[tuple[_Sign, Entry]], wanted: _Sign) -> list[int]:
 
 def _is_no_user(word: str, has_user: _Has, has_program: _Has) -> bool:
     """Return True if the word is not a valid user name, or if it names a known program but no known user."""
-    is_user, is_program = word in _USERS or has_user(word), word in _PROGRAMS or has_program(word)
+    is_user, is_program = word in USERS or has_user(word), word in PROGRAMS or has_program(word)
     return not _USER_NAME.fullmatch(word) or (is_program and not is_user)
 
 
@@ -148,7 +126,9 @@ def _sign(command: str, has_user: _Has, has_program: _Has) -> _Sign:
     """Return whether a line seems to have a user before its command, judged by the first two words."""
     first, rest = (*command.split(None, 1), "")[:2]
     second = (*rest.split(None, 1), "")[0]
-    is_user, is_program = first in _USERS or has_user(first), first in _PROGRAMS or has_program(first)
+    is_user, is_program = first in USERS or has_user(first), first in PROGRAMS or has_program(first)
+    if is_user and not is_program and FLAGS.match(rest):  # a script with options may have the name of a user
+        return _Sign.SYSTEM if first == "root" else _Sign.UNCLEAR
     if not _USER_NAME.fullmatch(first) or second[:1] in tuple("-<>|&;%="):
         return _Sign.OF_USER
     if is_user and not is_program:
@@ -158,5 +138,5 @@ def _sign(command: str, has_user: _Has, has_program: _Has) -> _Sign:
         return _Sign.OF_USER
     if not is_program and _SHELL_SYNTAX.match(rest):
         return _Sign.SYSTEM
-    starts_command = re.search("[/\"'$]", second) or second in _PROGRAMS or has_program(second)
+    starts_command = re.search("[/\"'$]", second) or second in PROGRAMS or has_program(second)
     return _Sign.UNCLEAR if starts_command else _Sign.OF_USER

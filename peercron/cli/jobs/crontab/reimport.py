@@ -16,6 +16,7 @@ from pathlib import PurePath
 from typing import Any
 
 from peercron.cli.jobs.crontab.disabling_command import path_before_disabling
+from peercron.cli.jobs.crontab.entries import FLAGS
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.names import CRONTAB_OWNER
 from peercron.system.shell.background import WAIT_FOR_ALL
@@ -28,6 +29,8 @@ _ALL = "all:"
 _RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"
 #: Host names that Docker and Kubernetes make up. The next container of the same service has another name.
 _OF_CONTAINER = re.compile(rf"[0-9a-f]{{12}}|.+-{_RANDOM}{{8,10}}-{_RANDOM}{{5}}")
+#: Release 0.6.0 kept the flags of a line in its command: at the start of the line for the shell, or after its input.
+_FLAGS_IN_TASK = re.compile(rf"(?:^|(?<=\0)|(?<=\| \{{ )){FLAGS.pattern}")
 
 
 def host_for_all(groups: Sequence[str]) -> str:
@@ -210,6 +213,7 @@ _Work = tuple[str, str, str]
 
 def _work(job: Row) -> _Work:
     command = job["shell"] if "shell" in job else "\0".join(job.get("command", ()))
+    command = _FLAGS_IN_TASK.sub("", command)
     # Release 0.2.0 wrote backslashes and blanks differently, and did not wait for background processes. Ignore these
     # differences, so that a job from an import by 0.2.0 is found again.
     command = " ".join(command.replace(WAIT_FOR_ALL, "").replace("\\\\", "\\").split())

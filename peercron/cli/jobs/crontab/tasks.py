@@ -68,6 +68,8 @@ def _task(script: str, stdin: str, shell: str, *, like_sh: bool) -> dict[str, An
 
 def _remarks(entry: Entry) -> tuple[str, ...]:
     remarks = []
+    if entry.command.startswith("-") and not entry.flags:
+        remarks.append("the command begins with -, so the shell refuses it; only -n, -q and -s may stand before it")
     if "\\\\" in entry.command.partition("%")[0]:
         remarks.append(r"\\ becomes \, as in Debian's cron; other versions of cron keep both backslashes")
     if found := _TYPOGRAPHIC.search(entry.command):
