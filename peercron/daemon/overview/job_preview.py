@@ -14,6 +14,7 @@ from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import VOTING
 from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Expect, Mode, Overlap
+from peercron.core.model.script_names import name_of_copy
 from peercron.core.model.task_kinds import ApplicationTask, Background, CommandTask
 from peercron.core.model.triggers import (
     TIMED,
@@ -39,6 +40,8 @@ from peercron.daemon.overview.join_preview import notes_on_join
 from peercron.daemon.overview.secrets_preview import notes_on_secrets, notes_on_stored_secrets
 from peercron.formats.api.jobs_toml import Preview
 from peercron.system.shell.background import note_on_detached_work
+from peercron.system.shell.escaped_percent import note_on_escaped_percent
+from peercron.system.shell.own_process import note_on_own_process
 from peercron.system.shell.remote_commands import note_on_remote_work
 from peercron.system.shell.script_notes import notes_on_script
 from peercron.system.text.mail_addresses import invalid_address
@@ -182,7 +185,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     yield from _notes_on_gaps(state, definition, now_ms)
     yield from _notes_on_flows(state, definition)
     if isinstance(task, CommandTask):
-        yield from _notes_on_command(task)
+        yield from _notes_on_command(task, definition.key)
     yield from notes_on_http(task)
     yield from notes_on_secrets(task)
     yield from notes_on_obstacles(state, definition, now_ms)
@@ -208,7 +211,7 @@ def notes_on_obstacles(state: ClusterState, definition: Definition, now_ms: int)
         yield f"pool: {pool} does not exist, so runs wait; create it: peercron pool set {pool} SIZE{ask}"
 
 
-def _notes_on_command(task: CommandTask) -> Iterator[str]:
+def _notes_on_command(task: CommandTask, job_key: str) -> Iterator[str]:
     key = "shell" if task.shell else "script" if task.script else "command"
     if len(task.argv) == 1 and " " in task.argv[0].strip():
         yield f"command: {task.argv[0]!r:.80} is read as the name of one program; use `shell` for a command line"
@@ -218,6 +221,13 @@ def _notes_on_command(task: CommandTask) -> Iterator[str]:
         yield f"{key}: {note}"
     keeps = task.background is Background.KEEP
     if note := note_on_detached_work(shell=task.shell, argv=task.argv, script=task.script, keeps_background=keeps):
+        yield f"{key}: {note}"
+    if note := note_on_escaped_percent(shell=task.shell, argv=task.argv, script=task.script):
+        yield f"{key}: {note}"
+    name, is_own = name_of_copy(task.script_name, job_key), bool(task.script_name)
+    if note := note_on_own_process(
+        shell=task.shell, argv=task.argv, script=task.script, name=name, has_own_name=is_own
+    ):
         yield f"{key}: {note}"
     if task.script:
         for note in notes_on_script(task.script, name=task.script_name, has_cwd=bool(task.cwd)):
