@@ -150,7 +150,7 @@ def apply(paths: tuple[str, ...], prune: bool, take_over: bool, dry_run: bool) -
             answer: Applied = {"changed": 0, "changes": planned["changes"], "notes": planned.get("notes", [])}
         else:
             answer = apply_changes(options, document, prune=prune, take_over=take_over)
-    print_changes(options, answer["changes"], answer.get("notes", ()))
+    _print_answer(options, files, answer)
     changed = _counts(answer["changes"], "to {}" if dry_run else "{}d")
     if answer.get("repeated") or (answer["changed"] and not changed):  # a node of release 0.5.0 omits `repeated`
         changed = f"{counted(answer['changed'], 'job')} (the first answer was lost)"
@@ -170,12 +170,22 @@ def plan(paths: tuple[str, ...], prune: bool, take_over: bool, detailed_exitcode
     document = files.document_to_prune() if prune else files.document
     with located_problems(files, options):
         answer = plan_changes(options, document, prune=prune, take_over=take_over)
-    print_changes(options, answer["changes"], answer.get("notes", ()))
+    _print_answer(options, files, answer)
     counts = _counts(answer["changes"], "to {}")
     command = "peercron apply" + "".join(f" -f {shlex.quote(path)}" for path in paths) + " --prune" * prune
     command += " --take-over" * take_over
     print_message(options, f"plan: {counts}.   Apply with: {command}" if counts else "no change")
     return CHANGES if counts and detailed_exitcode else OK
+
+
+def _print_answer(options: Options, files: FileSet, answer: Plan | Applied) -> None:
+    """Print a node's answer. The node has not seen the [defaults] of several files, so add the notes on them."""
+    on_defaults = files.notes_on_defaults()
+    for change in answer["changes"]:
+        if notes := on_defaults.pop(change["job"], ()):
+            change["notes"] = [*change.get("notes", ()), *notes]
+    without_row = [f"{short_name(key)}: {note}" for key, notes in on_defaults.items() for note in notes]
+    print_changes(options, answer["changes"], [*without_row, *answer.get("notes", ())])
 
 
 def print_changes(options: Options, changes: Sequence[Change], notes: Sequence[str] = ()) -> None:
@@ -189,9 +199,14 @@ def print_changes(options: Options, changes: Sequence[Change], notes: Sequence[s
     else:
         print_rows(options, [each for each in changes if _is_row(options, each)], (), name="job")
         for change in changes:
-            if options.output in ("table", "wide", "name") or not _is_row(options, change):
-                _print_notes(options, f"note: {_name_of(change)}: ", change.get("notes", ()))
-    _print_notes(options, "note: ", notes)
+            if not rows_have_notes(options) or not _is_row(options, change):
+                print_notes(options, f"note: {_name_of(change)}: ", change.get("notes", ()))
+    print_notes(options, "note: ", notes)
+
+
+def rows_have_notes(options: Options) -> bool:
+    """Return whether the output format prints whole rows."""
+    return options.output not in ("table", "wide", "name")
 
 
 def _is_row(options: Options, change: Change) -> bool:
@@ -203,14 +218,15 @@ def _name_of(change: Change) -> str:
     return short_name(change["job"]) if change["job"] else "{kind} {name}".format_map(change)
 
 
-def _print_notes(options: Options, start: str, notes: Iterable[str]) -> None:
+def print_notes(options: Options, start: str, notes: Iterable[str]) -> None:
+    """Print each note after `start`. Unless the output is for people, they go to stderr."""
     for note in notes:
         print_line(start + options.zone.sentences(note), err=not options.for_people)
 
 
 def _print_change(options: Options, change: Change) -> None:
     if change["action"] not in _SIGNS:
-        _print_notes(options, f"note: {_name_of(change)}: ", change.get("notes", ()))
+        print_notes(options, f"note: {_name_of(change)}: ", change.get("notes", ()))
         return
     fields = change.get("fields", {}).items()
     remark = "" if fields else f"  {change['action']}"
@@ -227,7 +243,7 @@ def _print_change(options: Options, change: Change) -> None:
                 print_line(without_passwords(f"    {line}"))
     if not fields or _SCHEDULE_KEYS & change["fields"].keys():
         _print_schedule(options, change)
-    _print_notes(options, "    note: ", change.get("notes", ()))
+    print_notes(options, "    note: ", change.get("notes", ()))
 
 
 def _changed_values(path: str, before: object, after: object, *, is_nested: bool = False) -> Iterator[str]:

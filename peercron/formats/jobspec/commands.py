@@ -47,7 +47,7 @@ def apply_command(document: JobsDocument, prune: bool, *, take_over: bool = Fals
 def seed_command(path: Path, note: Callable[[str], None] = lambda _: None) -> ApplyJobs:
     """Return the command for --seed, which creates what a file declares if the cluster has no jobs.
 
-    `note` gets each likely slip. Raises ConfigError if the file is invalid.
+    `note` gets each note on the file. Raises ConfigError if the file is invalid.
     """
     jobs = open_jobs_file(str(path))
     try:
@@ -56,11 +56,17 @@ def seed_command(path: Path, note: Callable[[str], None] = lambda _: None) -> Ap
         raise located(error, jobs) from None
     for each in notes_on_files([(jobs.name, jobs.text)]):
         note(each)
-    pools = [each for each in document.resources if isinstance(each, DeclaredPool)]
-    sizes, rates = {each.name: each.size for each in pools}, {each.name: each.rate for each in pools if each.rate}
-    for key, text in notes_on_concurrency(ClusterState(pools=sizes, pool_rates=rates), document.specs).items():
+    for key, text in notes_without_cluster(document):
         note(f"{jobs.name}: job {short_name(key)}: {text}")
     return replace(apply_command(document, prune=False), only_if_empty=True, moves=())
+
+
+def notes_without_cluster(document: JobsDocument) -> Iterator[tuple[str, str]]:
+    """Yield the notes that follow from the document alone, each with the key of its job."""
+    pools = [each for each in document.resources if isinstance(each, DeclaredPool)]
+    sizes, rates = {each.name: each.size for each in pools}, {each.name: each.rate for each in pools if each.rate}
+    yield from notes_on_concurrency(ClusterState(pools=sizes, pool_rates=rates), document.specs).items()
+    yield from ((spec.key, note) for spec in document.specs for note in spec.notes)
 
 
 def parts_of(command: ApplyJobs) -> Iterator[JobsPart]:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Generator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any
 from unicodedata import normalize
 
@@ -22,6 +22,7 @@ from peercron.core.validation.params import flaw_of_defaults
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.conversion import convert, join_path, unknown_keys
 from peercron.formats.jobspec.health_checks import read_checks
+from peercron.formats.jobspec.lost_defaults import notes_on_lost_keys
 from peercron.formats.jobspec.modes import read_mode, with_implied_mode
 from peercron.formats.jobspec.params import overridden, without_required
 from peercron.formats.jobspec.policies import read_policies
@@ -56,7 +57,7 @@ class JobSpec:
     definition: Definition
     paused: bool | None = None
     status: JobStatus | None = None
-    #: Sentences for `plan` about keys that have no effect.
+    #: Sentences for `plan` about keys that have no effect, and about keys of [defaults] that the job loses.
     notes: tuple[str, ...] = ()
     #: The job's former keys.
     moved_from: tuple[str, ...] = ()
@@ -155,6 +156,15 @@ def completed_jobs(document: Mapping[str, object]) -> list[object]:
     return [_with_defaults(table, defaults) for table in tables]
 
 
+def notes_on_defaults(document: Mapping[str, object]) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """Yield the key and the notes of each job that loses keys of [defaults]. `completed_jobs` no longer shows that."""
+    problems = _Problems("")
+    defaults = _read_defaults(document["defaults"], problems) if document.get("defaults") else {}
+    for table in _tables_of_jobs(document.get("jobs", []), problems) if defaults else ():
+        if (notes := _notes_on_defaults(table, defaults)) and (job := _valid_job(_with_defaults(table, defaults))):
+            yield job.key, notes
+
+
 def read_job(table: object, *, path: str = "", owner: str = "", may_move: bool = False) -> JobSpec:
     """Read one job from a table of [[jobs]] or from a JSON body, which has the same keys.
 
@@ -233,6 +243,8 @@ def _read_jobs(
             continue
         if spec.key in specs:
             problems(f"{path}.name", f"must be unique; there are two jobs {spec.key}")
+        if notes := _notes_on_defaults(table, defaults):
+            spec = replace(spec, notes=(*spec.notes, *notes))
         specs[spec.key], paths[spec.key] = spec, path
     for key, reason in flaws_of_moves(specs, JobsDocument(tuple(specs.values())).moves):
         problems(f"{paths[key]}.moved_from", words(reason).partition(": ")[2])
@@ -309,11 +321,22 @@ def _mode_that_allows(defaults: Mapping[str, object]) -> dict[str, object]:
     return {"mode": modes[0].value} if modes else {}
 
 
-def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
-    """Return the table of a job, completed with the defaults that are allowed for this kind of job."""
-    if not isinstance(table, dict):
-        return table
-    table = with_implied_mode(table)
+def _notes_on_defaults(table: object, defaults: Mapping[str, object]) -> tuple[str, ...]:
+    if not isinstance(table, dict) or table.keys().isdisjoint(defaults):
+        return ()
+    allowed = _allowed_defaults(with_implied_mode(table), defaults)
+    return tuple(notes_on_lost_keys(table, allowed, _completed(table, defaults), _valid_job))
+
+
+def _valid_job(table: object) -> Definition | None:
+    try:
+        return read_job(table, may_move=True).definition
+    except ConfigError:
+        return None
+
+
+def _allowed_defaults(table: Mapping[str, object], defaults: Mapping[str, object]) -> dict[str, object]:
+    """Return the defaults that are allowed for this kind of job."""
     schedule = table.get("schedule", EVERY_PREFIX)
     skipped = {"dst"} if isinstance(schedule, str) and schedule.lower().startswith(EVERY_PREFIX) else set()
     skipped |= {"timezone", "jitter", "calendar"} if not set(TIME_KEYS) & table.keys() else set()
@@ -328,9 +351,19 @@ def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
     skipped |= {key for key, needed in DEFAULTS_OF_MODE.items() if mode != needed}
     skipped |= {key for key, tasks in KEYS_OF_TASKS.items() if not set(tasks) & table.keys()}
     skipped |= defaults.keys() - FIELDS_OF_APPLICATION_JOBS if "application" in table else set()
+    return {key: value for key, value in defaults.items() if key not in skipped}
+
+
+def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
+    return _completed(table, defaults) if isinstance(table, dict) else table
+
+
+def _completed(table: dict[str, object], defaults: Mapping[str, object]) -> dict[str, object]:
+    """Return the table of a job, completed with the defaults."""
+    table = with_implied_mode(table)
     # An empty time zone counts as a missing one, so the default applies.
     own = {key: value for key, value in table.items() if (key, value) != ("timezone", "")}
-    merged = {key: value for key, value in defaults.items() if key not in skipped} | own
+    merged = _allowed_defaults(table, defaults) | own
     for key in ("env", "params"):
         if isinstance(value := table.get(key), dict) and isinstance(common := defaults.get(key), dict):
             merged[key] = overridden(common, value) if key == "params" else common | value
