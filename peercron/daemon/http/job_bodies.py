@@ -19,7 +19,7 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.jobs import TOML
 from peercron.formats.jobspec.jobs_toml import parse_jobs
-from peercron.formats.jobspec.likely_slips import likely_slips
+from peercron.formats.jobspec.likely_slips import MORE_SLIPS, NOTES_MAX, likely_slips
 from peercron.formats.jobspec.parse import JobSpec, read_document
 from peercron.formats.jobspec.resources import RESOURCE_TABLES
 from peercron.system.text.decoding import TextError, decode_text
@@ -44,8 +44,9 @@ async def notes_on_text(request: web.Request) -> dict[int, list[str]]:
     if request.content_type != TOML and b"params" not in body:  # spares most requests the thread
         return notes
     with suppress(TextError):
-        for each in await asyncio.to_thread(lambda: likely_slips(decode_text(body))):
-            notes.setdefault(each.job, []).append(f"line {each.line}: {each.note}")
+        slips = await asyncio.to_thread(lambda: likely_slips(decode_text(body), NOTES_MAX + 1))
+        for count, each in enumerate(slips):
+            notes.setdefault(each.job, []).append(f"line {each.line}: {each.note if count < NOTES_MAX else MORE_SLIPS}")
     return notes
 
 

@@ -20,6 +20,8 @@ from peercron.system.text.decoding import with_newlines
 
 #: The files of one change get at most this many notes.
 NOTES_MAX: Final = 50
+#: Stands for the first note beyond that limit.
+MORE_SLIPS: Final = f"further notes like these are left out from here on; mend the first {NOTES_MAX} to see them"
 #: The tables that take any key, and what they make of it.
 _FREE_TABLES: Final = {"params": "a param", "env": "a variable", "headers": "a header", "json": "a field of the JSON"}
 _SUBTABLE: Final = re.compile(r"""\[[ \t"']*(?:jobs|defaults)["' \t]*\.""")
@@ -57,18 +59,18 @@ def notes_on_files(texts: Iterable[tuple[str, str]]) -> Iterator[str]:
     >>> print(*notes_on_files([("a.toml", "jobs = [{name = 'a', params = {version = 1.10, size = 1.5}}]")]))
     a.toml:1: job a: params.version: 1.10 arrives as "1.1"; write "1.10" in quotes to keep it
     """
-    return islice(
-        (f"{name}:{each.line}: {each.note}" for name, text in texts for each in likely_slips(text)), NOTES_MAX
-    )
+    slips = ((name, each) for name, text in texts for each in likely_slips(text, NOTES_MAX + 1))
+    for count, (name, each) in enumerate(islice(slips, NOTES_MAX + 1)):
+        yield f"{name}:{each.line}: {each.note if count < NOTES_MAX else MORE_SLIPS}"
 
 
-def likely_slips(text: str) -> list[Slip]:
+def likely_slips(text: str, most: int = NOTES_MAX) -> list[Slip]:
     """Return the first slips in the TOML or JSON of a job file, or of one job. An invalid text has none."""
     if "params" not in text and not _SUBTABLE.search(text):
         return []
     marked, suspects = _marked(with_newlines(text))
     try:
-        return nsmallest(NOTES_MAX, _slips(parse_jobs(marked), suspects)) if suspects else []
+        return nsmallest(most, _slips(parse_jobs(marked), suspects)) if suspects else []
     except (ValueError, RecursionError):
         return []
 

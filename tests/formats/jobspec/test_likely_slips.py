@@ -5,7 +5,7 @@ import tomllib
 import pytest
 
 from peercron.formats.jobspec.commands import seed_command
-from peercron.formats.jobspec.likely_slips import NOTES_MAX, likely_slips
+from peercron.formats.jobspec.likely_slips import MORE_SLIPS, NOTES_MAX, likely_slips, notes_on_files
 
 CHANGED = ["1.10", "1e3", "1_000", "0x1F", "0o755", "0b11", "+49", "-0", "inf", "nan", "0.00001", "10:00:00.5"]
 JOB = '[[jobs]]\nname = "a"\n'
@@ -92,3 +92,9 @@ def test_one_line_can_have_both_slips():
 
 def test_a_field_of_a_request_is_no_param():
     assert not likely_slips(JOB + "http = {json = {params = {v = 1.10}}}")
+
+
+def test_a_last_note_says_that_more_are_left_out():
+    text = f'{JOB}[jobs.params]\nuser = "x"\n' * NOTES_MAX
+    *notes, last = notes_on_files([("a.toml", text), ("b.toml", text)])
+    assert (notes, last) == (list(notes_on_files([("a.toml", text)])), f"b.toml:4: {MORE_SLIPS}")
