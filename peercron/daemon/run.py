@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -19,6 +19,8 @@ from peercron.clock import SystemClock
 from peercron.consensus.raft import KernelMismatch
 from peercron.core import rules
 from peercron.core.command_result import Refusal
+from peercron.core.model.jobs import Definition
+from peercron.core.names import short_name
 from peercron.core.service_steps import RESTART, advised
 from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.damaged_data import advice_for
@@ -27,6 +29,7 @@ from peercron.daemon.http.route_table import route_names
 from peercron.daemon.listening import Listeners, Port
 from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.long_turns import LongTurnLog
+from peercron.daemon.overview.job_preview import notes_on_obstacles
 from peercron.daemon.own_address import next_address, wait_for_address, wait_for_late_address
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.daemon.recovery import DAMAGE
@@ -55,6 +58,7 @@ from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.guardian_client.restart import GuardianNotStarted
 from peercron.formats.jobspec.commands import seed_command
 from peercron.node import Node, NodeApi
+from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.join import AddressLost
 from peercron.node.membership.own_membership import FINAL
@@ -526,7 +530,15 @@ async def _apply_seed(api: NodeApi) -> None:
             await asyncio.sleep(SEED_PAUSE_S)
         else:
             log.info("seed_applied", extra={"file": str(api.settings.seed)})
+            await _log_obstacles(api, command.definitions)
             return
+
+
+async def _log_obstacles(api: NodeApi, definitions: Iterable[Definition]) -> None:
+    """Log what keeps the keys of seeded jobs from their effect, such as a pool that the file does not declare."""
+    async for definition in iterate_cooperatively(definitions):
+        for note in notes_on_obstacles(api.state, definition, api.state.now_ms):
+            log.warning("seed_note", extra={"note": f"{api.settings.seed}: job {short_name(definition.key)}: {note}"})
 
 
 def _exit_disk_full(error: DiskFull) -> int:

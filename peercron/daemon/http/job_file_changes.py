@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from typing import Final
 
 from aiohttp import web
 
@@ -13,6 +14,7 @@ from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Job
 from peercron.core.model.triggers import AtTrigger
+from peercron.core.names import short_name
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.file_pauses import is_exported_as_paused_by_hand, pause_after_file
 from peercron.core.queries.jobs.owners import own_moves
@@ -25,7 +27,13 @@ from peercron.daemon.http.job_file_resources import (
 from peercron.daemon.http.rights import rights_of
 from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.inheritance_preview import Inheritance
-from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
+from peercron.daemon.overview.job_preview import (
+    PREVIEWS_MAX,
+    has_slots_to_search,
+    notes_on_change,
+    notes_on_obstacles,
+    schedule_view,
+)
 from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.rename_preview import probable_renames
 from peercron.daemon.overview.revert_preview import deletion, notes_on_file_job, owners_of_deleted_jobs
@@ -38,6 +46,9 @@ from peercron.formats.jobspec.statuses import render_status
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.units import counted
 from peercron.views.visible_state import visible_state
+
+#: The slots of at most this many jobs of a file are searched for notes. One search may take some 15 ms.
+SEARCHES_MAX: Final = 500
 
 
 def _pruned_owners(document: JobsDocument, prune: bool) -> set[str]:
@@ -62,32 +73,28 @@ async def _notes_on_renames(
 async def job_changes(
     request: web.Request, state: ClusterState, document: JobsDocument, owned: list[Job], command: ApplyJobs
 ) -> list[api.Change]:
-    """Return how the file changes each job. The first PREVIEWS_MAX new or changed jobs also get a schedule preview."""
+    """Return how the file changes each job. An unchanged job gets only the notes on keys that have no effect."""
     specs, now_ms = {spec.key: spec for spec in document.specs}, request.app[CLOCK].wall_ms()
     planned = {key: spec.definition for key, spec in specs.items()}
     former_keys = {new: old for old, new in due_moves(state, own_moves(state, command, planned), specs).items()}
     changes = await list_cooperatively(_differences(state, specs, former_keys, owned, now_ms, is_file=command.is_file))
     renames = await _notes_on_renames(visible_node(request).state, document, changes, command.prune_owner is not None)
     changed = [change for change in changes if change["action"] in ("create", "update")]
-    resources = PlannedResources(document.resources)
-    async for change in iterate_cooperatively(changed[:PREVIEWS_MAX]):
-        uid = state.job_uids.get(change.get("moved_from", change["job"]), "")
-        if not uid and (deleted := returning_job(state, planned[change["job"]], now_ms)) is not None:
-            uid = deleted.job.uid
-        previewed: api.Preview = change
-        new = not uid and _may_run_late(specs[change["job"]])
-        seen = visible_state(resources.added_to(state), rights_of(request))
-        previewed.update(preview(seen, planned[change["job"]], now_ms, uid, new=new, planned=planned))
-    await _note_defaults(request, state, document, changes, {change["job"] for change in changed[:PREVIEWS_MAX]})
+    seen = _SeenState(request, state, document)
+    await _preview_changes(state, seen, specs, changed, now_ms)
+    async for change in iterate_cooperatively(each for each in changes if each["action"] == "unchanged"):
+        _add_notes(change, notes_on_obstacles(seen.now(), planned[change["job"]], now_ms))
+    await _note_defaults(request, state, document, changes)
     node = node_of(request).status()
-    async for change in iterate_cooperatively(changed):
-        if notes := list(notes_on_user(planned[change["job"]], node)):
-            change["notes"] = [*change.get("notes", ()), *notes]
-        note_waiting_runs(state, find(state, change["job"]), specs[change["job"]], change)
+    async for change in iterate_cooperatively(each for each in changes if each["action"] != "delete"):
+        is_changed = change["action"] != "unchanged"
+        _add_notes(change, notes_on_user(planned[change["job"]], node, only_known=not is_changed))
+        if is_changed:
+            note_waiting_runs(state, find(state, change["job"]), specs[change["job"]], change)
     former_owners = owners_of_deleted_jobs(state, now_ms)
     async for change in iterate_cooperatively(changes):
-        if (spec := specs.get(change["job"])) is not None and spec.notes:
-            change["notes"] = [*change.get("notes", ()), *spec.notes]
+        if (spec := specs.get(change["job"])) is not None:
+            _add_notes(change, spec.notes)
         if (
             spec is not None
             and command.is_file
@@ -95,23 +102,93 @@ async def job_changes(
         ):
             change["notes"] = [*notes, *change.get("notes", ())]
         if change["job"] in renames:
-            change["notes"] = [*change.get("notes", ()), renames[change["job"]]]
+            _add_notes(change, [renames[change["job"]]])
     return changes
 
 
+class _SeenState:
+    """The state as the sender of a file sees it, with the calendars, pools and channels of the file."""
+
+    def __init__(self, request: web.Request, state: ClusterState, document: JobsDocument) -> None:
+        self._state, self._rights, self._resources = state, rights_of(request), PlannedResources(document.resources)
+        self._index, self._seen = -1, state
+
+    def now(self) -> ClusterState:
+        """Return the state for this turn of the event loop."""
+        if self._index != self._state.index:
+            self._index = self._state.index
+            self._seen = visible_state(self._resources.added_to(self._state), self._rights)
+        return self._seen
+
+
+async def _preview_changes(
+    state: ClusterState, seen: _SeenState, specs: dict[str, JobSpec], changed: list[api.Change], now_ms: int
+) -> None:
+    """Add the notes on the definitions of new and changed jobs. The first PREVIEWS_MAX also get their schedule."""
+    planned, searches, unexamined = {key: spec.definition for key, spec in specs.items()}, 0, list[api.Change]()
+    async for place, change in iterate_cooperatively(enumerate(changed)):
+        spec = specs[change["job"]]
+        uid = state.job_uids.get(change.get("moved_from", spec.key), "")
+        if not uid and (deleted := returning_job(state, spec.definition, now_ms)) is not None:
+            uid = deleted.job.uid
+        if place < PREVIEWS_MAX:
+            previewed: api.Preview = change
+            previewed.update(schedule_view(seen.now(), spec.definition, now_ms, uid))
+        needs_search = has_slots_to_search(state, spec.definition, uid)
+        searches += needs_search
+        if is_unexamined := needs_search and searches > SEARCHES_MAX:
+            unexamined.append(change)
+        new = not uid and _may_run_late(spec)
+        notes = notes_on_change(
+            seen.now(), spec.definition, now_ms, uid, new=new, planned=planned, searches_slots=not is_unexamined
+        )
+        _add_notes(change, notes)
+    if unexamined:
+        later = f" and of {counted(len(unexamined) - 1, 'later one')}" if unexamined[1:] else ""
+        why = f"one change checks `expect.success`, joins and edited schedules for {SEARCHES_MAX} jobs"
+        _add_notes(unexamined[0], [f"the slots of this job{later} were not examined: {why}"])
+
+
+def _add_notes(change: api.Change, notes: Iterable[str]) -> None:
+    if added := list(notes):
+        change["notes"] = [*change.get("notes", ()), *added]
+
+
 async def _note_defaults(
-    request: web.Request, state: ClusterState, document: JobsDocument, changes: list[api.Change], previewed: set[str]
+    request: web.Request, state: ClusterState, document: JobsDocument, changes: list[api.Change]
 ) -> None:
     """Add the notes on inherited params and on the default concurrency. Unchanged jobs get them too."""
-    planned, rights = {spec.key: spec.definition for spec in document.specs}, rights_of(request)
-    seen = visible_state(PlannedResources(document.resources).added_to(state), rights)
-    on_concurrency = notes_on_concurrency(seen, document.specs)
-    inheritance = Inheritance(visible_state(state, rights), planned)
-    async for change in iterate_cooperatively(changes):
+    planned = {spec.key: spec.definition for spec in document.specs}
+    on_concurrency = notes_on_concurrency(_SeenState(request, state, document).now(), document.specs)
+    inheritance = Inheritance(visible_state(state, rights_of(request)), planned)
+    async for change in iterate_cooperatively(each for each in changes if each["job"] in planned):
         key = change["job"]
-        notes = list(inheritance.notes(planned[key])) if key in planned and key not in previewed else []
-        if notes := notes + ([on_concurrency[key]] if key in on_concurrency else []):
-            change["notes"] = [*change.get("notes", ()), *notes]
+        _add_notes(change, [*inheritance.notes(planned[key]), *filter(None, [on_concurrency.get(key)])])
+
+
+async def notes_of_lost_answer(
+    request: web.Request,
+    state: ClusterState,
+    document: JobsDocument,
+    changes: list[api.Change],
+    of_resources: list[api.ResourceChange],
+) -> list[str]:
+    """Return the notes for a repeated `apply`, which lists no changes. Each begins with the name of its subject.
+
+    The first try may have changed any job, so each one gets the notes of a changed job.
+    """
+    planned, now_ms = {spec.key: spec.definition for spec in document.specs}, request.app[CLOCK].wall_ms()
+    found = [f"{each['kind']} {each['name']}: {note}" for each in of_resources for note in each.get("notes", ())]
+    seen = _SeenState(request, state, document)
+    async for change in iterate_cooperatively(changes):
+        key, notes = change["job"], change.get("notes", [])
+        if change["action"] == "unchanged":
+            more = notes_on_change(
+                seen.now(), planned[key], now_ms, "", new=False, planned=planned, searches_slots=False
+            )
+            notes = [*more, *notes]
+        found += [f"{short_name(key)}: {note}" for note in dict.fromkeys(notes)]
+    return found
 
 
 def _may_run_late(spec: JobSpec) -> bool:

@@ -46,6 +46,7 @@ def without_kept_resources(
     Raises Refused if it has another resource that the sender may not see.
     """
     rights, wanted, kept = rights_of(request), list[Resource](), list[ResourceChange]()
+    owners = {"", document.owner, *document.more_owners, *(spec.definition.owner for spec in document.specs)}
     for resource in document.resources:
         if not sees_resource(state, rights, resource):
             kept.append(_hidden(request, resource, if_missing=(type(resource), resource.name) in document.if_missing))
@@ -58,8 +59,16 @@ def without_kept_resources(
         if present is None:
             kept[-1]["notes"] = [f"the cluster lacks it, and only a token with scope {scope} can create it"]
         elif keys := [key for key in _difference(present, resource).get("fields", ()) if key != "owner"]:
-            kept[-1]["notes"] = [f"it keeps the cluster's {', '.join(keys)}; to change that, remove `if_missing`"]
+            cure = _cure_of_kept(owner_of(state, resource), owners, scope)
+            kept[-1]["notes"] = [f"it keeps the cluster's {', '.join(keys)}; to change that, {cure}"]
     return dataclasses.replace(document, resources=tuple(wanted)), kept
+
+
+def _cure_of_kept(owner: str, owners_of_file: set[str], lacking_scope: str) -> str:
+    """Return how to change a resource with `if_missing`. Another owner would refuse or undo a change here."""
+    if owner not in owners_of_file:
+        return f"edit the files of its owner {owner}"
+    return "remove `if_missing`" + f", and use a token with scope {lacking_scope}" * bool(lacking_scope)
 
 
 def _hidden(request: web.Request, resource: Resource, *, if_missing: bool) -> ResourceChange:

@@ -96,9 +96,9 @@ class Change(Preview, Draft):
     """The change of one job.
 
     fields: in an update, the changed keys, each with [old value, new value]; null stands for a missing key
-    in_words: the job's schedule in words; only the first 200 new or changed jobs have this, `next` and all `notes`
+    in_words: the job's schedule in words; only the first 200 new or changed jobs have this and `next`
     next: times of the next runs; a cron schedule uses its own time zone, other schedules use UTC
-    notes: probable mistakes in the definition, the defaults that steps inherit, and how a join pairs its runs
+    notes: keys without effect and inherited defaults; in a change also probable mistakes, and how a join pairs runs
     moved_from: in an update, the key that the job has had until now; missing: the job is not moved
     waiting_runs: number of runs that wait for a further attempt, and keep their old task and hosts; missing: none
     returns: in a creation, true if a deleted job comes back with its history; missing: the job is new
@@ -155,7 +155,7 @@ class Applied(TypedDict):
     changed: number of jobs that changed
     resource_changes: missing if the file has no calendar, pool or channel
     repeated: present if an earlier try with this Idempotency-Key has made the changes, which are then not listed
-    notes: as in a plan
+    notes: as in a plan; with `repeated` also the notes on the jobs, calendars, pools and channels of the file
     """
 
     changed: Count
