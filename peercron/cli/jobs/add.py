@@ -10,6 +10,7 @@ import click
 from peercron.cli.administration.completion import complete_channel, complete_group, named
 from peercron.cli.errors import Conflict
 from peercron.cli.instant_options import Time
+from peercron.cli.jobs.jobs_toml import print_notes, rows_have_notes
 from peercron.cli.jobs.older_nodes import send_to_any_release, upgrade_advice
 from peercron.cli.jobs.scripts import script_option
 from peercron.cli.options import PATH, Options, common, name_and_value, options_of
@@ -212,14 +213,14 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     row: JobView = answer.json
     if not options.for_people:
         print_record(options, row, ())
+        print_notes(options, "note: ", () if rows_have_notes(options) else row.get("notes", ()))
         return
     version = f"revision {row['revision_number']}, index {answer.headers['peercron-index']}"
     print_message(options, f'job "{row["name"]}" saved ({version})')
     slots: Slots = options.get(job_path(row["key"], "/next"), n=SLOTS_SEARCHED)
     if "in_words" in row:
         print_message(options, f"runs {in_zone(row['in_words'])}")
-    for note in row.get("notes", ()):
-        print_message(options, f"note: {in_zone(note)}")
+    print_notes(options, "note: ", row.get("notes", ()))
     # In mode slice with on_absent = "skip", only the nodes' own clocks start runs. So `job run` is not possible.
     by_hand = row.get("mode") != "slice" or row.get("on_absent", "skip") != "skip"
     try_it, turns = (

@@ -100,7 +100,7 @@ def _plan(options: Options, key: str, document: dict[str, Any]) -> list[Change]:
         return changes
     params = {"draft": 1, "replaces": key}
     (draft,) = options.connection().request("POST", "/v1/plan", document, params=params, again=True).json["changes"]
-    shown = _SHOWN if draft["action"] != "unchanged" else ("job", "action")
+    shown = _SHOWN if draft["action"] != "unchanged" else ("job", "action", "notes")
     return [cast("Change", {name: draft[name] for name in shown if name in draft})]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -48,3 +49,65 @@ def test_the_notes_on_the_whole_file_come_before_the_last_line(
     monkeypatch.setattr(jobs_toml, "send_to_any_release", with_notes)
     assert shell.ok(*command, "-f", "-", stdin=JOB).splitlines()[-3:-1] == ["note: one", "note: two"]
     assert shell(*command, "-f", "-", "-o", "json", stdin=JOB).stderr == "note: one\nnote: two\n"
+
+
+DEFAULTS = '[defaults]\nexpect = {success = "26h"}\n'
+LOST = "expect: the job's own table replaces that of [defaults], so the job lacks expect.success; "
+
+
+@pytest.mark.parametrize("output", ["table", "json", "name"])
+def test_several_files_get_the_notes_of_one(shell: Shell, tmp_path: Path, output: str) -> None:
+    (first := tmp_path / "a.toml").write_text(f'{DEFAULTS}{JOB}expect = {{end = "1h"}}\npool = "db"')
+    (tmp_path / "b.toml").write_text("jobs = []")
+    for command in ("plan", "apply"), ("plan",):
+        one, several = (shell("plan", "-f", str(path), "-o", output) for path in (first, tmp_path))
+        assert LOST in one.output
+        assert one.output.replace(str(first), str(tmp_path)) == several.output
+        assert LOST in shell(command[-1], "-f", str(tmp_path), "-o", output).output
+
+
+def test_job_check_has_the_notes_that_need_no_cluster(shell: Shell, tmp_path: Path) -> None:
+    (first := tmp_path / "a.toml").write_text(f'{DEFAULTS}{JOB}expect = {{end = "1h"}}\npause = {{why = "x"}}')
+    (tmp_path / "b.toml").write_text("jobs = []")
+    one, several = (shell("job", "check", str(path)) for path in (first, tmp_path))
+    assert [line.split(": ")[:3] for line in one.stderr.splitlines()] == [
+        ["note", "a", "pause"],
+        ["note", "a", "expect"],
+    ]
+    assert (one.stderr, one.exit_code) == (several.stderr, 0)
+
+
+@pytest.mark.parametrize(
+    ("key", "start"),
+    [
+        ('pool = "db"', "pool: db does not exist"),
+        ('notify = "ops"', "notify: there is no channel ops"),
+        ('nodes = ["n9"]', "nodes: this cluster has no node n9"),
+        ('workers = ["web"]', "workers: no worker has joined web"),
+        ('env = {A = {secret = "a"}}', "secret: default/a does not exist"),
+    ],
+)
+def test_no_change_comes_with_the_keys_that_still_have_no_effect(shell: Shell, key: str, start: str) -> None:
+    shell.ok("apply", "-f", "-", stdin=JOB + key)
+    note, last = shell.ok("plan", "-f", "-", "--detailed-exitcode", stdin=JOB + key).splitlines()
+    assert (note.startswith(f"note: a: {start}"), last) == (True, "no change")
+
+
+def test_an_unchanged_job_gets_no_note_on_a_mere_suspicion(shell: Shell) -> None:
+    by_hand = '[[jobs]]\nname = "a"\nshell = "x"\n'
+    assert "only by hand" in shell.ok("apply", "-f", "-", stdin=by_hand)
+    assert shell.ok("plan", "-f", "-", stdin=by_hand) == "no change\n"
+
+
+@pytest.mark.parametrize("form", [("-o", "name"), ("-q",)])
+def test_job_add_prints_notes_that_fit_no_row_on_stderr(shell: Shell, form: tuple[str, ...]) -> None:
+    result = shell("job", "add", "a", "--every", "1h", "--shell", "x", "--notify", "ops", *form)
+    assert (result.stderr.startswith("note: notify: there is no channel ops"), "note" in result.stdout) == (True, False)
+
+
+@pytest.mark.parametrize("command", ["--apply", "--dry-run"])
+def test_an_import_of_a_crontab_prints_the_notes_of_the_node_once(shell: Shell, tmp_path: Path, command: str) -> None:
+    (path := tmp_path / "tab").write_text("CRON_TZ=Europe/Berlin\n30 2 * * * /srv/backup\n")
+    args = ("crontab", "import", command, str(path))
+    assert shell(*args[:2], "--dry-run", args[3], "-o", "name").stderr.count("does not exist in Europe/Berlin") == 1
+    assert shell.ok(*args).count("does not exist in Europe/Berlin") == 1

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from peercron.cli.jobs.commands import all_jobs
 from peercron.cli.jobs.crontab.read import CrontabFile
 from peercron.cli.jobs.crontab.user_notes import notes_on_users
-from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes
+from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes, print_notes, rows_have_notes
 from peercron.cli.options import Options, confirm
 from peercron.cli.output import Row, print_line, print_message, print_rows, short_name
 from peercron.core import rules
@@ -23,11 +23,13 @@ from peercron.units import counted
 if TYPE_CHECKING:
     from peercron.cli.jobs.crontab.reimport import Adoption
     from peercron.formats.api.jobs import JobView
-    from peercron.formats.api.jobs_toml import Change
+    from peercron.formats.api.jobs_toml import Applied, Change, Plan
 
 #: A message names at most this many hosts.
 HOSTS_NAMED = 5
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
+#: The keys whose notes are the same for all jobs of an import.
+_ON_HOSTS = ("nodes:", "workers:")
 
 
 @dataclass(slots=True)
@@ -66,10 +68,12 @@ class Import:
         document = self._document(adoptions, existing, level=node.get("level", 1))
         jobs = document["jobs"]
         taken_over = {key: owner for each in adoptions.values() for key, owner in each.taken_over.items()}
-        changes = plan_changes(self.options, document, prune=True, take_over=bool(taken_over))["changes"]
+        planned = plan_changes(self.options, document, prune=True, take_over=bool(taken_over))
+        changes = planned["changes"]
         self._warn_of_users(jobs, node)
         self._print_changes(changes, jobs, taken_over)
         _warn_of_missing_hosts(changes)
+        print_notes(self.options, "note: ", notes := self._notes(planned))
         if dry_run:
             print_message(self.options, f"would change: {_count(changes)}")
             self._print_for_programs(changes)
@@ -79,6 +83,7 @@ class Import:
             taken = f"take over {counted(len(taken_over), 'job')}" if taken_over else ""
             confirm(f"{' and '.join(filter(None, (deleted, taken)))}?", yes=yes)
         answer = apply_changes(self.options, document, prune=True, take_over=bool(taken_over))
+        print_notes(self.options, "note: ", [note for note in self._notes(answer) if note not in notes])
         self._print_for_programs(answer["changes"])
         print_message(self.options, f"{counted(len(jobs), 'job')} of {self.title}, {answer['changed']} changed")
         self._say_who_runs_them(jobs, node)
@@ -168,6 +173,17 @@ class Import:
             detail = f": {fields}" if fields else f": {_summary(job)}" if action == "create" else ""
             print_line(f"{_SIGNS[action]} {short_name(key)}  {what}{detail}")
 
+    def _notes(self, answer: Plan | Applied) -> dict[str, None]:
+        """Return the notes of a node that stand neither in a row for programs nor in a warning."""
+        changes = () if rows_have_notes(self.options) else answer["changes"]
+        of_jobs = [
+            f"{short_name(change['job'])}: {note}"
+            for change in changes
+            for note in change.get("notes", ())
+            if not note.startswith((*_ON_HOSTS, "user:"))
+        ]
+        return dict.fromkeys([*of_jobs, *answer.get("notes", ())])
+
     def _warn_of_users(self, jobs: Sequence[dict[str, Any]], node: Row) -> None:
         """Warn on stderr of what the jobs lack. `node` is the status of one node, which knows only its own host."""
         is_known = not any(job.get("workers") or node["node"] not in job.get("nodes", [node["node"]]) for job in jobs)
@@ -252,7 +268,7 @@ def _disabling_command(crontab: CrontabFile) -> str:
 def _warn_of_missing_hosts(changes: Sequence[Change]) -> None:
     """Warn on stderr if --node or --workers names what the cluster lacks. Without cron, the lines would run nowhere."""
     for note in dict.fromkeys(note for change in changes for note in change.get("notes", ())):
-        if note.startswith(("nodes:", "workers:")):
+        if note.startswith(_ON_HOSTS):
             print_line(f"warning: {note}", err=True)
 
 
