@@ -193,13 +193,13 @@ def _needs_of_shared_resources(row: Namespace, definition: Definition) -> Iterat
     pool = definition.pool
     if pool and namespace_of_resource(pool) != row.name:
         if pool not in row.pools:
-            instead = f"use a pool named {row.name}.NAME, or {_get_listed(row, '--pool')}"
+            instead = f"use a pool named {row.name}.NAME, or {_get_listed(row, '--pool', row.pools)}"
             yield Need(f"pool {pool}", Scope.JOBS, instead=instead)
         if definition.priority > 0:
             yield Need(f"a priority above 0 in the shared pool {pool}", Scope.JOBS, instead="write 0 or less")
     for channel in definition.notify.to:
         if channel not in row.channels:
-            yield Need(f"channel {channel}", Scope.JOBS, instead=_get_listed(row, "--channel"))
+            yield Need(f"channel {channel}", Scope.JOBS, instead=_get_listed(row, "--channel", row.channels))
 
 
 def _needs_of_names(definition: Definition) -> Iterator[Need]:
@@ -226,8 +226,10 @@ def _needs_of_names(definition: Definition) -> Iterator[Need]:
             yield Need(f"calendar {calendar}", Scope.READ, namespace)
 
 
-def _get_listed(row: Namespace, option: str) -> str:
-    return f"have an administrator allow it with `peercron namespace set {row.name} {option} …`"
+def _get_listed(row: Namespace, option: str, listed: tuple[str, ...] = ()) -> str:
+    """Return the advice to extend a list of the namespace. The command replaces the list, so it repeats `listed`."""
+    options = " ".join([f"{option} {each}" for each in (*listed, "…")])
+    return f"have an administrator allow it with `peercron namespace set {row.name} {options}`"
 
 
 def _row(state: ClusterState, namespace: str) -> Namespace:
@@ -260,7 +262,8 @@ def beyond_application(state: ClusterState, definition: Definition, namespace: s
         yield f"priority: must be at most 0, because pool {definition.pool} is outside the token's namespace"
     if (row := state.namespaces.get(namespace)) is not None:
         for channel in [name for name in definition.notify.to if name not in row.channels]:
-            yield f"channel {channel} is not one of namespace {namespace}; {_get_listed(row, '--channel')}"
+            advice = _get_listed(row, "--channel", row.channels)
+            yield f"channel {channel} is not one of namespace {namespace}; {advice}"
         for calendar in (*definition.include, *definition.exclude):
             if namespace_of_resource(calendar) not in ("", namespace):
                 yield f"calendar {calendar} is outside the token's namespace, {namespace}"

@@ -24,10 +24,10 @@ def notes_on_http(task: Task) -> Iterator[str]:
         looks, media_type = "JSON", "application/json"
     else:
         return
-    yield (
-        f"http.body: it looks like {looks}, but goes as application/octet-stream, which the server may ignore; "
-        f'write http.headers = {{Content-Type = "{media_type}"}}'
-    )
+    header = f'Content-Type = "{media_type}"'
+    advice = f"in `http.headers`, add {header}" if names else f"in `http`, add headers = {{{header}}}"
+    why = f"it looks like {looks}, but goes as application/octet-stream, which the server may ignore"
+    yield f"http.body: {why}; {advice}"
 
 
 def _is_json(body: bytes) -> bool:

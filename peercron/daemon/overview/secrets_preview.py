@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
+from typing import Final
 from urllib.parse import urlsplit
 
 from peercron.core.cluster_state import ClusterState
@@ -14,6 +16,8 @@ from peercron.core.queries.secrets import find_secret
 from peercron.system.net.address import looks_public
 from peercron.system.redaction.credentials import without_passwords
 
+#: A note quotes at most this much of the text before a placeholder.
+PREFIX_CHARS_MAX: Final = 200
 #: ${TOKEN}, $TOKEN, ${{ secrets.TOKEN }} and {{ token }}. OData's `$filter` and a hash like `$2b$…` do not match.
 _PLACEHOLDER = re.compile(
     r"\$\{[A-Za-z_]\w{0,60}(?::?-[^}]{0,60})?\}|\$?\{\{ *[\w.]{1,60} *\}\}|(?<!\w)\$[A-Z][A-Z0-9_]{2,60}\b"
@@ -40,9 +44,7 @@ def notes_on_secrets(task: Task) -> Iterator[str]:
 def _notes_on_http(task: HttpTask) -> Iterator[str]:
     for key, text in (("url", task.url), *((f"headers.{name}", value) for name, value in task.headers)):
         if found := _PLACEHOLDER.search(text):
-            prefix = ', prefix = "Bearer "' * text.startswith("Bearer ")
-            example = f'{{env = "NAME"{prefix}}}'
-            yield f"http.{key}: {found[0]} is sent as it stands; to read a secret on the node, write {example}"
+            yield f"http.{key}: {found[0]} is sent as it stands; to read a secret on the node, {_reference_for(found)}"
     if found := _PLACEHOLDER.search(task.body.decode(errors="replace")):
         yield f"http: {found[0]} in the body is sent as it stands; only `url` and `headers` can have references"
     if without_passwords(task.url) != task.url:
@@ -50,8 +52,17 @@ def _notes_on_http(task: HttpTask) -> Iterator[str]:
     if task.sends_token and looks_public(host := _host_of(task)):
         yield (
             f"http: {host:.80} looks public, and gets the run's access token; "
-            "unless it uses the cluster, write http.send_token = false"
+            "unless it uses the cluster, add send_token = false to `http`"
         )
+
+
+def _reference_for(placeholder: re.Match[str]) -> str:
+    """Return the advice for a text with a placeholder. A reference can have text before its secret, but not after."""
+    text, prefix = placeholder.string, placeholder.string[: placeholder.start()]
+    if placeholder.end() < len(text) or len(prefix) > PREFIX_CHARS_MAX or without_passwords(text) != text:
+        return 'write {env = "NAME"}, and put the whole text into that variable'
+    more = f", prefix = {json.dumps(prefix, ensure_ascii=False)}" if prefix else ""
+    return f'write {{env = "NAME"{more}}}'
 
 
 def _host_of(task: HttpTask) -> str:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import datetime as dt
+import json
 import re
+import shlex
 from collections.abc import Collection
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -24,6 +26,9 @@ from peercron.formats.jobspec.spellings import respelled, right_key
 from peercron.system.config.fields import nearest
 from peercron.units import INSTANT_FORM
 
+#: A message quotes at most this many words of a command line, from this many characters.
+WORDS_SHOWN: Final = 4
+LINE_CHARS_MAX: Final = 1_000
 #: Name of a type in msgspec -> what messages call it.
 _TYPE_NAMES = {
     "str": "text in quotes",
@@ -110,8 +115,7 @@ def _problem(error: str, key: str, path: str, value: object, table: type[Table])
 
 def _message(text: str, key: str, value: object, table: type[Table]) -> str:
     if key == "command" and isinstance(value, str):
-        words = ", ".join(f'"{word}"' for word in value.split()[:4])
-        return f"must be a list of words, like [{words}]; for a whole command line use shell"
+        return f"must be a list of words, like [{_words_of(value)}]; for a whole command line use shell"
     if key == "calendar" and isinstance(value, str):
         return f'must be a table: {{include = ["{value:.80}"]}} or {{exclude = ["{value:.80}"]}}'
     if key == "concurrency" and isinstance(value, int):
@@ -129,6 +133,16 @@ def _message(text: str, key: str, value: object, table: type[Table]) -> str:
     if "RFC3339" not in text:
         return text
     return _problem_of_date(value) or f"must be {INSTANT_FORM}; the seconds are required"
+
+
+def _words_of(line: str) -> str:
+    """Return the first words of a command line as the items of a list. A mark stands for those that are left out."""
+    try:
+        words = shlex.split(line[:LINE_CHARS_MAX])
+    except ValueError:
+        return "…"
+    is_cut = len(words) > WORDS_SHOWN or len(line) > LINE_CHARS_MAX
+    return ", ".join([json.dumps(word, ensure_ascii=False) for word in words[:WORDS_SHOWN]] + ["…"] * is_cut)
 
 
 def _problem_of_date(value: object) -> str:

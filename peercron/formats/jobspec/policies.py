@@ -271,7 +271,8 @@ def read_exit_codes(table: ExitCodesTable | None, add_problem: AddProblem) -> Ex
     """Return the codes in order. 0 is always a success, so it is not stored."""
     table = table or ExitCodesTable()
     if table.retry == ():
-        add_problem("exit_codes.retry", "must have at least one code; for no retries, leave out the job's `retry`")
+        advice = "for no retries, leave out this key and the job's `retry`"
+        add_problem("exit_codes.retry", f"must have at least one code; {advice}")
     success, retry, no_retry = (
         {given} if isinstance(given, int) else set(given or ())
         for given in (table.success, table.retry, table.no_retry)

@@ -21,7 +21,7 @@ _SYNONYMS = {
     "every": ("interval", "period", "repeat"),
     "at": ("date", "datetime", "run_at", "run_date", "when_at", "time"),
     "shell = \"…\" or command = [\"…\"]": ("cmd", "script", "run", "exec", "program", "entrypoint", "args", "task"),
-    "paused = true": ("disabled", "disable", "suspend", "suspended", "inactive"),
+    "paused": ("disabled", "disable", "suspend", "suspended", "inactive"),
     "paused, which means the opposite": ("enabled", "enable", "active"),
     "after": ("depends_on", "dependencies", "depends", "needs", "requires", "upstream"),
     "cwd": ("workdir", "working_dir", "working_directory", "workingdirectory", "dir", "directory", "chdir"),

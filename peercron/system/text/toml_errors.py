@@ -33,6 +33,8 @@ def cure(text: str, error: str, *, or_json: bool = False) -> str:
         return "; remove the lines with ```, which belong to the page that the text was copied from"
     if "overwrite" in error:
         return _repeated_key(lines)
+    if "immutable" in error:
+        return "; a table in braces takes no further line: write this key inside its braces"
     found = _LINE.search(error)
     line = lines[int(found[1]) - 1] if found else ""
     if strange := _TYPOGRAPHIC.search(line):
@@ -42,7 +44,9 @@ def cure(text: str, error: str, *, or_json: bool = False) -> str:
         return "; there is no such day or time"
     if bare := _BARE_VALUE.match(line):
         key, value = bare[1], bare[2].strip()
-        if re.search(r":.*@|^\S*:(?!//|\d+\b)\S+$", value) or re.search(r":\S*#.*@", line):  # it may have a password
+        is_cut = bool(bare[3]) and not bare[2][-1].isspace()  # the # may belong to the value
+        may_have_password = re.search(r":.*@|^\S*:(?!//|\d+\b)\S+$", value) or re.search(r":\S*#.*@", line)
+        if is_cut or may_have_password:
             return f'; write the value in quotes: {key} = "…"'
         return f"; write: {key} = {_BOOLEANS.get(value.lower()) or json.dumps(value, ensure_ascii=False)}"
     if '"' in line and ("\\" in line or line.count('"') > 2):

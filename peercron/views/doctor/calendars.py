@@ -36,7 +36,8 @@ def calendar_trouble(state: ClusterState, job: Job, now_ms: int) -> Finding | No
     if last is not None and not ends_before and not isinstance(definition.trigger, AtTrigger):
         calendar = f"calendar {' or '.join(definition.include)} has no day after {last}"
         first = definition.include[0]
-        advice = f"add days: peercron calendar set {first} FILE{whom_to_ask(state, job.key, first)}"
+        command = f"peercron calendar set {first} FILE{whom_to_ask(state, job.key, first)}"
+        advice = f"add days in the job file that declares it; if none does: {command}"
         if is_stopped:
             return warning("calendar_ended", where, f"{calendar}, so the job does not run any more", advice)
         if last - day_of(definition.trigger, now_ms) <= ENDS_SOON:

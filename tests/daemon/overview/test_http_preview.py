@@ -26,7 +26,7 @@ def notes_on(body: bytes, *headers: tuple[str, str]) -> list[str]:
 def test_the_note_has_the_missing_header(body: bytes, media_type: str) -> None:
     assert len(found := notes_on(body)) == 1
     assert "application/octet-stream" in found[0]
-    assert found[0].endswith(f'http.headers = {{Content-Type = "{media_type}"}}')
+    assert found[0].endswith(f'in `http`, add headers = {{Content-Type = "{media_type}"}}')
     assert notes_on(body, ("content-type", "text/plain")) == []
 
 
