@@ -6,6 +6,7 @@ import random
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+import pytest
 from apscheduler.triggers.cron import CronTrigger as Oracle
 from apscheduler.triggers.interval import IntervalTrigger as IntervalOracle
 
@@ -13,6 +14,7 @@ from peercron.apscheduler.triggers.cron import CronTrigger
 from peercron.apscheduler.triggers.interval import IntervalTrigger
 from peercron.core.model.triggers import CronTrigger as Slots
 from peercron.core.schedule.slots import next_slot, slots_between
+from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_job
 from peercron.units import instant_ms
 
@@ -48,6 +50,26 @@ def test_cron_triggers_have_the_same_slots_as_in_apscheduler() -> None:
             if expected is None or found is None:
                 break
             at, now_ms = expected + timedelta(seconds=1), found
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"second": "50-10"},
+        {"minute": "0,50-10/5"},
+        {"hour": "22-6"},
+        {"day": "last,28-3"},
+        {"month": "nov-feb"},
+        {"day_of_week": "fri-mon"},
+    ],
+    ids=str,
+)
+def test_no_range_wraps_around_as_in_apscheduler(fields: dict[str, str]) -> None:
+    with pytest.raises(ValueError, match="must not be higher than the maximum"):
+        Oracle(**fields)
+    with pytest.raises(ValueError, match=f"{next(iter(fields))}: .* runs backwards") as raised:
+        CronTrigger(**fields)
+    assert isinstance(raised.value, ConfigError) or "day_of_week" in fields
 
 
 def test_intervals_begin_at_their_start_date_as_in_apscheduler() -> None:

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from peercron.apscheduler.triggers.base import BaseTrigger, Time, Zone, optional_instant, refuse, zone_name
+from peercron.core.schedule.cron import unwrapped
+from peercron.errors import ConfigError, Problem
 
 #: The fields in the order of a cron expression, each with its default: the smallest value, or "*" for the weekday.
 FIELDS: Final[Mapping[str, int | str]] = {"second": 0, "minute": 0, "hour": 0, "day": 1, "month": 1, "day_of_week": "*"}
@@ -19,6 +21,10 @@ _NTH: Final = re.compile(r"(?:(\d)(?:st|nd|rd|th)|(last)) +(mon|tue|wed|thu|fri|
 
 _DAY: Final = f"[0-6]|{'|'.join(WEEKDAYS)}"
 _WEEKDAYS: Final = re.compile(rf"(\*|{_DAY})(?:-({_DAY}))?(?:/([1-9]))?")
+
+
+class _BackwardRangeError(ConfigError, ValueError):
+    """A range runs backwards. APScheduler raises ValueError for that, and peercron ConfigError for any schedule."""
 
 
 class CronTrigger(BaseTrigger):
@@ -60,7 +66,7 @@ class CronTrigger(BaseTrigger):
         if fields["day_of_week"] == "*":
             fields["day"], fields["day_of_week"] = _days(fields["day"])
         zone = zone_name(timezone)
-        keys = {"schedule": " ".join(fields[name] for name in FIELDS), "timezone": zone}
+        keys = {"schedule": _schedule(fields), "timezone": zone}
         keys |= {"jitter": f"{jitter}s" if jitter else None}
         super().__init__(keys, start=optional_instant(start_date, zone), end=optional_instant(end_date, zone))
 
@@ -69,6 +75,15 @@ class CronTrigger(BaseTrigger):
         """Return a trigger for the five fields of a crontab. As in APScheduler, weekdays count from Monday."""
         minute, hour, day, month, weekday = expr.split()
         return cls(minute=minute, hour=hour, day=day, month=month, day_of_week=weekday, timezone=timezone)
+
+
+def _schedule(fields: Mapping[str, str]) -> str:
+    """Join the fields to a cron expression. Raises ValueError if a range wraps around, as APScheduler does."""
+    schedule = " ".join(fields[name] for name in FIELDS)
+    for name, text, as_list in zip(FIELDS, schedule.split(), unwrapped(schedule).split(), strict=False):
+        if text != as_list:
+            raise _BackwardRangeError([Problem(name, f"{text!r} runs backwards; write {as_list}")])
+    return schedule
 
 
 def _days(text: str) -> tuple[str, str]:

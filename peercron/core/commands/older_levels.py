@@ -13,17 +13,23 @@ from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition
 from peercron.core.model.script_names import without_script_name
-from peercron.core.model.triggers import AtTrigger, EveryTrigger
+from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger
 from peercron.core.row_copies import replace
+from peercron.core.schedule.cron import unwrapped
 
 File = TypeVar("File", ApplyJobs, JobsPart)
 
 
 def definition_for_level(definition: Definition, level: int) -> Definition:
-    """Return the definition as the release of this feature level reads it from the same text."""
+    """Return the definition as the release of this feature level reads it from the same text.
+
+    A range that wraps around becomes a list with the same times, because such a release cannot read it.
+    """
     if level not in rules.SCRIPT_NAMES and (task := without_script_name(definition.task)) is not definition.task:
         definition = replace(definition, task=task)
     trigger = definition.trigger
+    if level not in rules.WRAPPING_RANGES and isinstance(trigger, CronTrigger):
+        return _without_wraps(definition, trigger)
     if level in rules.TRIGGER_ZONES or not isinstance(trigger, EveryTrigger | AtTrigger) or trigger.timezone == "UTC":
         return definition
     return replace(definition, trigger=replace(trigger, timezone="UTC"))
@@ -33,7 +39,7 @@ def command_for_level(command: Command, level: int) -> Command:
     """Return the command with `definition_for_level` applied to its definitions, and without newer checks."""
     if level not in rules.FILE_OWNERS:
         command = _without_checks(command)
-    if level in rules.SCRIPT_NAMES:
+    if level in rules.WRAPPING_RANGES:
         return command
     if isinstance(command, PutJob | DeclareJob | MoveJob) and command.definition is not None:
         return replace(command, definition=definition_for_level(command.definition, level))
@@ -60,6 +66,14 @@ def without_pause_source(status: JobStatus) -> JobStatus | None:
     """Return the status as it is below `rules.FILE_OWNERS`, or None if nothing is left of it."""
     older = replace(status, is_paused_by_hand=False)
     return older if older != JobStatus() else None
+
+
+def _without_wraps(definition: Definition, trigger: CronTrigger) -> Definition:
+    expressions = tuple(map(unwrapped, trigger.expressions))
+    if expressions == trigger.expressions:
+        return definition
+    first, *more = dict.fromkeys(expressions)
+    return replace(definition, trigger=replace(trigger, expression=first, more=tuple(more)))
 
 
 def _without_checks(command: Command) -> Command:

@@ -4,6 +4,7 @@ An expression has five fields (minute, hour, day-of-month, month, day-of-week) a
 first, or is a word such as `@daily`. Extensions: `L` and `LW` (last day and last weekday of the month), `5L` (last
 Friday), `MON#2` (second Monday), `N/step` (from N to the end of the field), and `H`, `H(a-b)`, `H/step`, `H(a-b)/step`.
 `H` stands for a number from a hash of the job's uid, so that many jobs spread over the hour and each keeps its time.
+A range whose end is smaller than its start wraps around (`22-6`, `FRI-MON`), and its step counts on across the end.
 
 If day-of-month or day-of-week starts with `*`, a day must match both fields. Otherwise, one of them is enough.
 
@@ -14,7 +15,7 @@ these expressions.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from hashlib import blake2b
 from itertools import product
@@ -73,6 +74,18 @@ class Field:
             return None
         return int(text)
 
+    def wrapped(self, first: int, last: int, step: int) -> list[range]:
+        """Return the values of a range that wraps around: those up to the end of the field, and those after it.
+
+        An empty part is left out. Sunday counts once, although it has two numbers.
+
+        >>> [list(part) for part in HOUR.wrapped(20, 6, 3)]
+        [[20, 23], [2, 5]]
+        """
+        before = range(first, self.low + self.size, step)
+        after = range(first + len(before) * step - self.size, last + 1, step)
+        return [part for part in (before, after) if part]
+
 
 _STEPS = "lists, ranges (1-5), steps (*/5) and H"
 _WEEKDAYS = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
@@ -127,6 +140,41 @@ def read_values(text: str, pick: Pick) -> tuple[list[Values], list[str]]:
     columns = _columns(text)
     values = [_read_field(field, column, pick) for field, column in zip(FIELDS, columns, strict=True)]
     return values, [column.text for column in columns]
+
+
+def unwrapped(text: str) -> str:
+    """Return an expression with the same times in which no range wraps around. All other text stays as it is.
+
+    >>> unwrapped("0 22-6 * * fri-mon/2"), unwrapped("0  8-18 * * mon-fri")
+    ('0 22-23,0-6 * * 5,0', '0  8-18 * * mon-fri')
+    """
+    count = len(_BLANK_SEPARATED.findall(text))
+    if "-" not in text or count not in (5, 6) or len(text) > EXPRESSION_LENGTH_MAX:
+        return text
+    fields = iter(FIELDS[-count:])
+
+    def column(found: re.Match[str]) -> str:
+        field = next(fields)
+        return ",".join(unwrapped_term(field, term) for term in found[0].split(","))
+
+    return _BLANK_SEPARATED.sub(column, text)
+
+
+def unwrapped_term(field: Field, term: str) -> str:
+    """Return a range that wraps around as a list that every cron reads. Any other term stays as it is."""
+    found = _TERM.fullmatch(term.upper())
+    if found is None or found["high"] is None:
+        return term
+    first, last, step = field.number(found["low"]), field.number(found["high"]), int(found["step"] or 1)
+    if first is None or last is None or first <= last or step == 0:
+        return term
+    return ",".join(map(_range_text, field.wrapped(first, last, step)))
+
+
+def _range_text(values: range) -> str:
+    if len(values) == 1:
+        return str(values[0])
+    return f"{values[0]}-{values[-1]}" + f"/{values.step}" * (values.step > 1)
 
 
 def picks_by_uid(text: str) -> bool:
@@ -228,16 +276,17 @@ def _special_day(field: Field, text: str) -> str | None:
     return f"L{int(last['day']) % 7}" if last else None
 
 
-def _range(field: Field, term: _Column, found: re.Match[str]) -> range:
+def _range(field: Field, term: _Column, found: re.Match[str]) -> Sequence[int]:
     if found["low"] is None:
         low, high = field.low, field.high
     else:
         low = _number(field, term, found["low"])
         # `N/step` continues to the end of the field. `N` alone is a single value.
         high = _number(field, term, found["high"]) if found["high"] else field.high if found["step"] else low
+    step = _step(field, term, found["step"])
     if high < low:
-        raise _refusal(field, term, "the range runs backwards; write the smaller end first, or a list")
-    return range(low, high + 1, _step(field, term, found["step"]))
+        return [value for part in field.wrapped(low, high, step) for value in part]
+    return range(low, high + 1, step)
 
 
 def _spread(field: Field, term: _Column, found: re.Match[str], pick: Pick) -> range:
@@ -245,7 +294,7 @@ def _spread(field: Field, term: _Column, found: re.Match[str], pick: Pick) -> ra
     if found["low"] is not None:
         ends = field.number(found["low"]), field.number(found["high"])
         if ends[0] is None or ends[1] is None or not low <= ends[0] <= ends[1] <= high:
-            raise _refusal(field, term, f"the range of H must be inside {low}-{high}, with the smaller end first")
+            raise _refusal(field, term, f"the range of H must be inside {low}-{high}, and cannot wrap around")
         low, high = ends[0], ends[1]
     if found["step"] is None:
         chosen = low + pick(field) % (high - low + 1)
@@ -266,7 +315,9 @@ def _number(field: Field, term: _Column, text: str) -> int:
 def _step(field: Field, term: _Column, text: str | None) -> int:
     step = 1 if text is None else int(text)
     if not 1 <= step <= field.size:
-        raise _refusal(field, term, f"the step does not fit the field; write a step of 1-{field.size}")
+        problem = _refusal(field, term, f"the field takes a step of 1-{field.size}").problem
+        is_interval = step > 0 and field is not MONTH  # months differ in length, and `every` ends at a year
+        raise ExpressionError(problem, "for a longer interval, use `every` instead of `schedule`" * is_interval)
     return step
 
 

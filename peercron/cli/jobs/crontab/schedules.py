@@ -16,11 +16,13 @@ from peercron.core.schedule.cron import (
     MONTH,
     NICKNAMES,
     Field,
+    unwrapped_term,
 )
 from peercron.core.schedule.slots import check
 
 SHORTHANDS = "@yearly, @annually, @monthly, @weekly, @daily, @midnight and @hourly"
 _FIELDS = (MINUTE, HOUR, DAY_OF_MONTH, MONTH, DAY_OF_WEEK)
+_DAY_FIELDS = (DAY_OF_MONTH, DAY_OF_WEEK)
 _TERM = re.compile(r"(?:\*|(?P<low>[0-9A-Za-z]+)(?:-(?P<high>[0-9A-Za-z]+))?)(?:/(?P<step>[0-9]+))?")
 #: Syntax of other schedulers that Debian's cron does not know. Each entry is a pattern and the advice for the user.
 _FOREIGN = (
@@ -65,9 +67,11 @@ def read_schedule(written: str) -> Schedule:
     texts: list[str] = []
     remarks: list[str] = []
     problems: list[tuple[str, bool]] = []
-    for field, text in zip(_FIELDS, written.split(" "), strict=True):
+    fields = dict(zip(_FIELDS, written.split(" "), strict=True))
+    has_alternatives = not any(fields[field].startswith("*") for field in _DAY_FIELDS)
+    for field, text in fields.items():
         try:
-            terms = list(_terms(field, text))
+            terms = list(_terms(field, text, is_alternative=has_alternatives and field in _DAY_FIELDS))
         except _FieldError as error:
             problems.append((f"{field.name}: {error}", error.refused))
             continue
@@ -93,10 +97,11 @@ def _shorthand(written: str) -> Schedule:
     return Schedule(written)
 
 
-def _terms(field: Field, text: str) -> Iterator[tuple[str, str]]:
+def _terms(field: Field, text: str, *, is_alternative: bool) -> Iterator[tuple[str, str]]:
     """Translate a field of a crontab line to peercron's syntax. Raises _FieldError if peercron does not accept a term.
 
     Yields each comma-separated term with a remark for users, or with "" if there is nothing to remark.
+    `is_alternative`: the field is a day field, and a day may match the other one instead.
     """
     if not text.isascii():
         other = next(character for character in text if not character.isascii())
@@ -107,10 +112,10 @@ def _terms(field: Field, text: str) -> Iterator[tuple[str, str]]:
         found = _TERM.fullmatch(term)
         if found is None:
             raise _unknown(field, term)
-        yield _range(field, term, found)
+        yield _range(field, term, found, is_alone=term == text and not is_alternative)
 
 
-def _range(field: Field, term: str, found: re.Match[str]) -> tuple[str, str]:
+def _range(field: Field, term: str, found: re.Match[str], *, is_alone: bool) -> tuple[str, str]:
     step = found["step"]
     if step is not None and int(step) == 0:
         raise _FieldError(f"{term!r} must have a step of at least 1")
@@ -122,10 +127,7 @@ def _range(field: Field, term: str, found: re.Match[str]) -> tuple[str, str]:
         if step is not None and found["high"] is None:
             raise _FieldError(f"{term!r} must have a range before the step: write {low}-{field.high}/{step}, or {low}")
     if high < low:
-        instead = f"{_span(low, field.low + field.size - 1)},{_span(field.low, high)}"
-        raise _FieldError(
-            f"{term!r} runs backwards, so that cron never starts the line; write {instead}", refused=False
-        )
+        raise _backwards(field, term, is_alone=is_alone)
     if step is None or int(step) <= high - low:
         return term, ""
     # Cap the step at `field.size`, because peercron refuses larger steps. The term still matches only `low`.
@@ -133,8 +135,14 @@ def _range(field: Field, term: str, found: re.Match[str]) -> tuple[str, str]:
     return f"{start}/{min(int(step), field.size)}", f"{term!r} matches only {low}: the step is larger than the range"
 
 
-def _span(low: int, high: int) -> str:
-    return str(low) if low == high else f"{low}-{high}"
+def _backwards(field: Field, term: str, *, is_alone: bool) -> _FieldError:
+    """Return the error for a range that peercron would wrap around, but that matches nothing in Debian's cron."""
+    instead = unwrapped_term(field, term)
+    if is_alone:
+        problem = f"{term!r} runs backwards, so that cron never starts the line; write {instead}"
+    else:
+        problem = f"{term!r} runs backwards, so that cron ignores this range; write {instead}, or take it out"
+    return _FieldError(problem, refused=False)
 
 
 def _number(field: Field, term: str, text: str) -> int:

@@ -60,6 +60,11 @@ def test_a_schedule_that_cron_refuses_is_refused_with_the_cure(written: str, pro
         ("0~59 * * * *", "minute: '0~59' is not accepted; Debian's cron does not know random times"),
         ("0 22-2 * * *", "hour: '22-2' runs backwards, so that cron never starts the line; write 22-23,0-2"),
         ("0 0 * * sat-sun", "day-of-week: 'sat-sun' runs backwards, so that cron never starts the line; write 6,0"),
+        ("0 22-6/3 * * *", "hour: '22-6/3' runs backwards, so that cron never starts the line; write 22,1-4/3"),
+        ("0 0 * * 7-2", "day-of-week: '7-2' runs backwards, so that cron never starts the line; write 0-2"),
+        # Cron starts these lines at 12:00, and on the first of the month.
+        ("0 12,22-2 * * *", "hour: '22-2' runs backwards, so that cron ignores this range; write 22-23,0-2, or"),
+        ("0 0 1 * fri-mon", "day-of-week: 'fri-mon' runs backwards, so that cron ignores this range; write 5-6,0-1"),
     ],
 )
 def test_a_schedule_that_cron_misreads_is_refused_too(written: str, problem: str) -> None:
