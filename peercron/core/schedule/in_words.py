@@ -33,12 +33,12 @@ from peercron.units import counted, format_instant
 #: The text lists each time of day (08:00, 12:00 and 16:00) only if there are at most this many.
 TIMES_LISTED_MAX = 6
 
-_MONTHS = (
+MONTH_NAMES = (
     "January", "February", "March", "April", "May", "June",
     "July", "August", "September", "October", "November", "December",
 )  # fmt: skip
 #: Monday first, so that Saturday and Sunday are named together.
-_WEEKDAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
+WEEKDAY_NAMES = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 _ORDINALS = ("", "first", "second", "third", "fourth", "fifth")
 #: Maximum number of cached texts. The cache is for the dashboard, which lists all jobs again and again.
 WORDS_KEPT = 8_192
@@ -123,13 +123,15 @@ def _likely_mistake(fields: Sequence[str]) -> str:
     if len(fields) == 5 and fields[0] == "*" and fields[1].isdecimal():
         once = " ".join(["0", *fields[1:]])
         return f"the first field is the minute, so this runs every minute of that hour; to run once, write: {once}"
-    for text, unit, size in zip(fields[-5:-3], ("minute", "hour"), (60, 24), strict=False):
+    for place, text, unit, size in zip((-5, -4), fields[-5:-3], ("minute", "hour"), (60, 24), strict=False):
         step = text.removeprefix("*/")
         if text.startswith("*/") and step.isdecimal() and 0 < int(step) < size and size % int(step):
             rest = size % int(step)
             last = counted(rest, unit)
-            instead = f'every = "{step}{unit[0]}"'
-            return f"*/{step} starts again at {unit} 0, so one pause is only {last}; for equal pauses write: {instead}"
+            # An interval would lose what the other fields say.
+            is_interval = set(fields[:place]) <= {"0", "00"} and set(fields[place + 1 :]) == {"*"}
+            advice = f'write: every = "{step}{unit[0]}"' if is_interval else f"take a step that divides {size}"
+            return f"*/{step} starts again at {unit} 0, so one pause is only {last}; for equal pauses {advice}"
     if len(fields) >= 5 and not any(field.startswith(("*", "?")) for field in (fields[-3], fields[-1])):
         return "both day fields are set, so this runs on each day that matches either of them"
     return ""
@@ -152,7 +154,7 @@ def cron_in_words(expression: str, pick: Pick | None = None) -> str:
     seconds, minutes, hours, days, months, weekdays = values
     both = texts[3].startswith("*") or texts[5].startswith("*")
     parts = (_times(_numbers(seconds), _numbers(minutes), _numbers(hours)), _days(days, weekdays, both=both))
-    month = "" if len(months) == MONTH.size else f"in {_listed(_numbers(months), lambda n: _MONTHS[n - 1])}"
+    month = "" if len(months) == MONTH.size else f"in {_listed(_numbers(months), lambda n: MONTH_NAMES[n - 1])}"
     return ", ".join(part for part in (*parts, month) if part)
 
 
@@ -239,7 +241,7 @@ def _days_of_month(days: Values) -> str:
 def _weekdays(weekdays: Values, article: str = "") -> str:
     """Return the names of weekdays. If there is only one name, prefix it with `article`, as in "a Monday"."""
     numbers = sorted((number - 1) % DAY_OF_WEEK.size for number in _numbers(weekdays))
-    parts = [_listed(numbers, _WEEKDAYS.__getitem__)] if numbers else []
+    parts = [_listed(numbers, WEEKDAY_NAMES.__getitem__)] if numbers else []
     parts += [_special_weekday(value) for value in sorted(str(v) for v in weekdays if isinstance(v, str))]
     return (article if len(numbers) == 1 and len(parts) == 1 else "") + " and ".join(parts)
 
@@ -250,7 +252,7 @@ def _special_weekday(value: str) -> str:
     Users write 5L in a cron expression, and the parser turns it into L5.
     """
     day, hash_sign, nth = value.partition("#")
-    name = _WEEKDAYS[(int(day.removeprefix("L")) - 1) % DAY_OF_WEEK.size]
+    name = WEEKDAY_NAMES[(int(day.removeprefix("L")) - 1) % DAY_OF_WEEK.size]
     return f"the {_ORDINALS[int(nth)] if hash_sign else 'last'} {name} of the month"
 
 

@@ -24,7 +24,7 @@ from cronsim:
    first pass.
 4. A range of one number with a step (`5-5/10`) is that number, as in Debian; cronsim goes on to the end of the field.
 5. Invalid here but not in cronsim: steps wider than their field (`*/90`), and a step after L or LW.
-6. cronsim has neither `H` nor words such as `@daily`.
+6. cronsim has no `H`, no words such as `@daily`, and no ranges that wrap around. Those are compared with Celery.
 
 A change of more than three hours (when the date line moved) is treated like any other, as in cronsim. Debian's daemon
 treats it as a correction of the clock.
@@ -433,7 +433,7 @@ def _read(trigger: CronTrigger, text: str, pick: Pick) -> Slots:
     try:
         expression = parse(text, pick)
     except ExpressionError as error:
-        instead = translation(text)
+        instead = translation(text, trigger, _fires)
         raise ScheduleError(f"{error.problem}; {instead}" if instead else str(error)) from None
     days = tuple(calendar for calendar in expression.days if _next_day(calendar, PROBE_DAY) is not None)
     if not days:
@@ -441,6 +441,14 @@ def _read(trigger: CronTrigger, text: str, pick: Pick) -> Slots:
         raise ScheduleError(f"day-of-month: {text!r} never fires, because no date matches; {advice}")
     gap, overlap = (DstGap.RUN_AFTER, DstOverlap.FIRST) if expression.fixed_time else (DstGap.SKIP, DstOverlap.BOTH)
     return Slots(_CronTimes(expression.times, days), zone, trigger.dst_gap or gap, trigger.dst_overlap or overlap)
+
+
+def _fires(text: str) -> bool:
+    """Return whether an expression is valid, and matches a date."""
+    try:
+        return _first_day(parse(text, partial(_always, 0)).days, PROBE_DAY) is not None
+    except ExpressionError:
+        return False
 
 
 def _first_day(calendars: tuple[str, ...], day: int) -> int | None:

@@ -34,6 +34,7 @@ from peercron.core.model.triggers import (
     Trigger,
     timezone_of,
 )
+from peercron.core.schedule.dialect_hints import EVERY_MS_MAX
 from peercron.core.schedule.in_words import date_texts
 from peercron.core.schedule.slots import check
 from peercron.core.schedule.zones import offset_at, zone_in_any_case, zone_named
@@ -51,8 +52,6 @@ TIME_KEYS: Final = ("schedule", "every", "at")
 EVERY_PREFIX: Final = "@every "
 #: The keys for the first and the last date of a schedule.
 DATE_KEYS: Final = ("not_before", "not_after")
-#: Longest interval: a year. A job that runs less often needs a cron expression, which can name its date.
-EVERY_MS_MAX: Final = 366 * 86_400_000
 #: Default interval at which a file is checked.
 FILE_INTERVAL_MS: Final = 1_000
 #: Default of `rise` and `fall` for a file. One result is enough, because a file either exists or does not.

@@ -97,6 +97,9 @@ def test_a_star_in_place_of_the_smallest_unit_is_a_likely_mistake(expression: st
     [
         ("*/7 * * * *", "one pause is only 4 minutes"),
         ("0 */5 * * *", "one pause is only 4 hours"),
+        ("0 */7 * * * *", 'write: every = "7m"'),
+        ("*/7 9-17 * * mon-fri", "take a step that divides 60"),
+        ("30 */5 * * *", "take a step that divides 24"),
         ("*/59 * * * *", "one pause is only 1 minute;"),
         ("0 5 1 * 1", "both day fields are set"),
     ],
