@@ -22,6 +22,7 @@ import pytest
 from cronsim import CronSim, CronSimError
 
 from peercron.core.model.triggers import CronTrigger, DstGap, DstOverlap
+from peercron.core.schedule.cron import unwrapped
 from peercron.core.schedule.slots import check, latest_slots, slots_between
 
 # fmt: off
@@ -361,7 +362,7 @@ def test_misspelt_expressions_are_accepted_or_refused_as_by_cronsim() -> None:
         if refusal and any(known in refusal for known in REFUSED_ON_PURPOSE):
             continue
         try:
-            expected = by_cronsim(trigger, after_ms)
+            expected = by_cronsim(CronTrigger(unwrapped(expression)), after_ms)  # cronsim reads only the lists
         except CronSimError:
             assert refusal or "H" in expression, f"{expression} should be refused"
             continue
@@ -372,7 +373,7 @@ def test_misspelt_expressions_are_accepted_or_refused_as_by_cronsim() -> None:
     assert taken > 300
 
 
-REFUSED_ON_PURPOSE = ("write a step of", "'L/", "'LW/")
+REFUSED_ON_PURPOSE = ("takes a step of", "'L/", "'LW/")
 ONE_NUMBER_RANGE = re.compile(r"\b(\w+)-0*\1/", re.IGNORECASE)
 
 
