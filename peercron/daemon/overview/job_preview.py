@@ -27,6 +27,7 @@ from peercron.core.model.triggers import (
     Trigger,
     dates_of,
 )
+from peercron.core.names import short_name
 from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.nodes.workers import each_node_for, worker_index, worker_named
 from peercron.core.queries.slots.misfire_and_overlap import window_ms
@@ -48,6 +49,7 @@ from peercron.system.text.mail_addresses import invalid_address
 from peercron.units import format_duration, format_instant
 from peercron.views.doctor.calendars import calendar_trouble
 from peercron.views.name_lists import first_names
+from peercron.views.sight import sight_of
 from peercron.views.slot_changes import notes_on_slots
 from peercron.views.team_advice import whom_to_ask
 
@@ -173,7 +175,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
         yield "not_after: the schedule has no further slot up to this date, so the job runs only by hand"
     if isinstance(trigger, AtTrigger) and trigger.at_ms <= now_ms and definition.move is None:
         late = _fate_of_late_slot(definition, now_ms - trigger.at_ms)
-        result = late if new else f"`peercron job explain {definition.name}` says what happened"
+        result = late if new else f"`peercron job explain {short_name(definition.key)}` says what happened"
         yield f"{format_instant(trigger.at_ms)} has passed: {result}"
     if isinstance(trigger, ManualTrigger) and not definition.after and not definition.queue:
         yield "no schedule and no other trigger: the job runs only by hand, with `peercron job run`"
@@ -216,7 +218,8 @@ def _notes_on_command(task: CommandTask, job_key: str) -> Iterator[str]:
     if len(task.argv) == 1 and " " in task.argv[0].strip():
         yield f"command: {task.argv[0]!r:.80} is read as the name of one program; use `shell` for a command line"
     if task.shell.lstrip("\ufeff \t\r\n").startswith("#!"):
-        yield "shell: /bin/sh runs this text, and ignores its #! line; write `script` instead of `shell`"
+        more = "" if task.shell.lstrip("\ufeff").startswith("#!") else ", and remove the blanks before that line"
+        yield f"shell: /bin/sh runs this text, and ignores its #! line; write `script` instead of `shell`{more}"
     if note := note_on_remote_work(task.shell or task.argv):
         yield f"{key}: {note}"
     keeps = task.background is Background.KEEP
@@ -403,9 +406,12 @@ def _notes_on_workers(state: ClusterState, definition: Definition) -> Iterator[s
     if empty:
         waits = ", so runs wait" if len(empty) == len(definition.workers) else ""
         others = f"the groups are {first_names(known)}; " if (known := sorted(worker_index(state).groups)) else ""
+        is_open = sight_of(state).is_whole and not state.tokens
+        first = ", after a first one from `peercron token create NAME --scope admin`"
+        remark = first if is_open else whom_to_ask(state, definition.key)
         yield (
             f"workers: no worker has joined {', '.join(empty)}{waits}; {others}`peercron worker` joins with a token "
-            f"from `peercron token create NAME --scope worker --group {empty[0]}`{whom_to_ask(state, definition.key)}"
+            f"from `peercron token create NAME --scope worker --group {empty[0]}`{remark}"
         )
         return
     named = dict.fromkeys((*definition.nodes, *definition.order))

@@ -33,7 +33,10 @@ def deletion(state: ClusterState, job: Job) -> Change:
         change["live_runs"] = ids
         change["notes"] = [f"cancels {counted(len(ids), 'live run')}: {', '.join(ids[:RUNS_NAMED])}{more}"]
     if count := count_problems(state, job.uid):
-        note = f"gives up {counted(count, 'unrepaired flow')}; first: peercron flow retry {short_name(job.key)} --all"
+        cure = (
+            f"for a repair, put the job back into its file, and then: peercron flow retry {short_name(job.key)} --all"
+        )
+        note = f"gives up {counted(count, 'unrepaired flow')}; {cure}"
         change["notes"] = [*change.get("notes", ()), note]
     return change
 
