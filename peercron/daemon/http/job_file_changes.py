@@ -47,8 +47,8 @@ from peercron.node.cooperative_iteration import iterate_cooperatively, list_coop
 from peercron.units import counted
 from peercron.views.visible_state import visible_state
 
-#: The slots of at most this many jobs of a file are searched for notes. One search may take some 15 ms.
-SEARCHES_MAX: Final = 500
+#: The slots of at most this many jobs of a file are searched for notes. One search may take 15 ms, and clients wait.
+SEARCHES_MAX: Final = 200
 
 
 def _pruned_owners(document: JobsDocument, prune: bool) -> set[str]:
