@@ -80,6 +80,8 @@ JOBS_PER_APPLY_MAX = 5_000
 JOBS_PER_FILE_MAX = 20_000
 #: Maximum number of owners whose jobs one change prunes.
 PRUNED_OWNERS_MAX = 1_000
+#: Maximum number of other owners whose `apply` names a job that is in none of their files.
+LINKED_OWNERS_MAX = 4
 #: Maximum number of former names of one job in a file.
 MOVED_FROM_MAX = 8
 #: Maximum number of job files that are being uploaded in parts at the same time.

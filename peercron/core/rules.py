@@ -285,3 +285,5 @@ UNREPAIRED_FLOWS: Final = from_level(7)
 WHOLE_FLOW_RETRIES: Final = from_level(7)
 #: A stored cron expression can have a range that wraps around, where older levels store a list.
 WRAPPING_RANGES: Final = from_level(7)
+#: A job remembers which files may have had it, and which of its former owners have given it up.
+FILE_LINKS: Final = from_level(7)

@@ -294,6 +294,9 @@ def _apply(dice: Random, state: ClusterState) -> Command:
         command = replace(command, is_file=state.index % 4 > 0, take_over=state.index % 4 == 1)
     if state.level >= 7 and state.index % 3 == 0:
         command = replace(command, parameters=tuple((each.key, ("day", "db")) for each in definitions))
+    if state.level >= 7 and state.index % 3 == 1:
+        released = tuple((f"default/{name}", "file") for name in (*JOBS[:2], "nobody"))
+        command = replace(command, linked_owners=(("", ("file",)), ("file", ())), released=released)
     if (own := _dice_of_level_5(state)) is None:
         return command
     return replace(command, **_file_fields(own, state, definitions, paused), **_more_owners(own))

@@ -143,7 +143,7 @@ def apply(paths: tuple[str, ...], prune: bool, take_over: bool, dry_run: bool) -
     """Create or update all jobs of some files, as one change. If one of them is invalid, nothing changes."""
     options = options_of()
     files = open_files(paths, options)
-    document = files.document_to_prune() if prune else files.document
+    document = files.document_to_send(prune=prune)
     with located_problems(files, options):
         if dry_run:
             planned = plan_changes(options, document, prune=prune, take_over=take_over)
@@ -167,7 +167,7 @@ def plan(paths: tuple[str, ...], prune: bool, take_over: bool, detailed_exitcode
     """Show what `apply` would change. Changes nothing."""
     options = options_of()
     files = open_files(paths, options)
-    document = files.document_to_prune() if prune else files.document
+    document = files.document_to_send(prune=prune)
     with located_problems(files, options):
         answer = plan_changes(options, document, prune=prune, take_over=take_over)
     _print_answer(options, files, answer)

@@ -62,6 +62,8 @@ def adopt_jobs(state: ClusterState, command: AdoptJobs) -> Verdict:
         is_file=command.is_file,
         take_over=command.take_over,
         prune_namespaces=command.prune_namespaces,
+        linked_owners=command.linked_owners,
+        released=command.released,
         moves=tuple(pair for part in in_order for pair in part.moves),
         statuses=tuple(pair for part in in_order for pair in part.statuses),
         resources=tuple(resource for part in in_order for resource in part.resources),

@@ -16,6 +16,7 @@ from peercron.core.apply.calendars import after_edit, calendar_keys, first_curso
 from peercron.core.apply.cluster_pause import end_of_pause_ms
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.deleted_jobs import bring_back, keep_for_return, restore_job_order
+from peercron.core.apply.file_links import store_file_links, with_links_for_owner
 from peercron.core.apply.flows.dependency_index import (
     begin_flows_of_live_runs,
     flaw_of_dependencies,
@@ -240,6 +241,7 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
         changed += _is_changed(before, state.jobs[job.uid])
         if key in parameters:
             declare_parameters(state, job.uid, parameters[key])
+    store_file_links(state, command)
     if len(state.returnable_jobs) < returnable:
         restore_job_order(state, staying)
     if pruned:
@@ -553,6 +555,7 @@ def _edit(
     job = replace(job, revision=state.index, updated_ms=state.now_ms, former_targets=targets)
     job = revisions.as_next_revision(state, present, job, is_applied=is_applied, restored=restored)
     job = without_outdated_signature(state, job, present.definition)
+    job = with_links_for_owner(job, present.definition.owner)
     state.jobs[job.uid] = job
     if definition.namespace != present.definition.namespace:
         leave_namespace(state, present)

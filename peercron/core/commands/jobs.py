@@ -83,6 +83,10 @@ class ApplyJobs(Command):
     prune_namespaces: tuple[str, ...] | None = since(6, default=None)
     #: Pairs of (key in `definitions`, `Job.parameters`). Others keep theirs, unless their function or owner changes.
     parameters: tuple[tuple[str, tuple[str, ...]], ...] = since(7, default=())
+    #: Pairs of (owner, `Job.linked_owners` for its jobs in `prune_namespaces`).
+    linked_owners: tuple[tuple[str, tuple[str, ...]], ...] = since(7, default=())
+    #: Pairs of (job key, an owner to add to `Job.released_by`).
+    released: tuple[tuple[str, str], ...] = since(7, default=())
 
 
 @command("stage_jobs", since=3, is_data=True)
@@ -108,6 +112,8 @@ class AdoptJobs(Command):
     is_file: bool = since(6, default=False)
     take_over: bool = since(6, default=False)
     prune_namespaces: tuple[str, ...] | None = since(6, default=None)
+    linked_owners: tuple[tuple[str, tuple[str, ...]], ...] = since(7, default=())
+    released: tuple[tuple[str, str], ...] = since(7, default=())
 
 
 @command("delete_job", since=1)

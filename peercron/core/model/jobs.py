@@ -248,6 +248,10 @@ class Job:
     signature_names: tuple[str, ...] = since(6, default=())
     #: The parameters of its function, as its import has declared them; see `queries.flows.taken_params`.
     parameters: tuple[str, ...] = since(7, default=())
+    #: Other owners whose files may have had the job. `apply` names it to them if they lack it.
+    linked_owners: tuple[str, ...] = since(7, default=())
+    #: Former owners whose files were since applied without the job; see `queries.jobs.former_owners`.
+    released_by: tuple[str, ...] = since(7, default=())
 
     @property
     def key(self) -> str:

@@ -477,7 +477,7 @@ TEXTS: Final[dict[str, str]] = {
     "no_such_run_of_job": "job {0} has no run {1}, or the history of this run has been dropped",
     "slices_without_way_back": "mode, on_absent: cannot be changed, because later runs would get smaller fencing tokens, and services that check tokens would reject them; delete the job and create it under a new name",
     "job_absent": "the slot was due while the job was deleted",
-    "other_owner": "{0} {1} belongs to the owner {2}; choose another name, or replace it with --take-over (HTTP: ?take_over=1); `peercron plan --take-over` shows all that a file would replace",
+    "other_owner": "{0} {1} belongs to the owner {2}; leave it to that owner, choose another name, or replace it with --take-over (HTTP: ?take_over=1); `peercron plan --take-over` shows all that a file would replace",
     "job_deleted": "job {0} was deleted",
     "not_empty": "the cluster has jobs already, so the jobs of the `seed` file are not applied",
     "apply_max": "jobs: one command can have at most {0} jobs",
@@ -492,14 +492,15 @@ TEXTS: Final[dict[str, str]] = {
     "only_revision": "job {0} has only revision {1}",
     "move_name_taken": "name: there is already a job {0}; choose another name, or delete that job first",
     "move_application_job": "job {0} cannot be moved: its application gives it its name",
-    "move_followers": "job {0} cannot be moved: job {1} names it in `after`; change that job first",
+    "move_followers": "job {0} cannot be moved: job {1} names it in `after`; change that job first, or give it the new name in the same apply",
     "move_backfill": (
         "job {0} cannot be moved while backfill {1} has waiting slots; end any pause and wait for them, "
         "or use `peercron backfill cancel {1}` and backfill again after the move"
     ),
     "move_live_runs": "job {0} cannot be moved while it has a live run or flow; pause it, and wait for their end",
     "moved_from_in_use": (
-        "moved_from: {0} is still a job of this change; a former name must be free, so reuse it in a later apply"
+        "moved_from: {0} is still a job of this change; a former name must be free; rename the job first, and when you "
+        "reuse the name in a later apply, remove it from moved_from"
     ),
     "moved_from_twice": "moved_from: job {0} has moved from {1} too; only one job can keep its history",
     "moved_from_both_exist": (

@@ -20,7 +20,7 @@ from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource, resource_key
 from peercron.core.model.tokens import Scope, scope_text
 from peercron.core.queries.jobs.owners import new_resource_owners
-from peercron.core.queries.jobs.resources import owner_of, present_resource
+from peercron.core.queries.jobs.resources import owner_of, present_resource, resources_of
 from peercron.core.row_copies import replace
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.rights import lacks, require, rights_of
@@ -177,10 +177,6 @@ class PlannedResources:
 
 async def used_resources(resources: Sequence[Resource], jobs: Iterable[Job]) -> list[Resource]:
     """Return the resources that these jobs name. The alerts about the cluster belong to no job, and are left out."""
-    used: dict[type, set[str]] = {kind: set() for kind in NOUNS}
-    async for job in iterate_cooperatively(jobs):
-        used[DeclaredCalendar].update(job.definition.include, job.definition.exclude)
-        used[DeclaredPool].add(job.definition.pool)
-        used[DeclaredChannel].update(job.definition.notify.to)
-    found = [each for each in resources if each.name in used[type(each)]]
+    used = {each async for job in iterate_cooperatively(jobs) for each in resources_of(job.definition)}
+    found = [each for each in resources if (type(each), each.name) in used]
     return [replace(each, cluster=None) if isinstance(each, DeclaredChannel) else each for each in found]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from itertools import pairwise
@@ -10,7 +11,10 @@ from typing import NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.names import short_name
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.former_owners import is_from_file
 from peercron.core.queries.jobs.revisions import revisions_of
+from peercron.views.sight import sight_of
 
 
 class Rename(NamedTuple):
@@ -42,32 +46,42 @@ def probable_renames(
     `new`: the jobs that the file creates. `kept`: the keys of the jobs that it has or moves.
     `pruned`: the owners whose other jobs it deletes.
     """
-    owners = {definition.owner for definition in new.values()}.union(pruned) - {""}
+    owners = {definition.owner for definition in new.values()}.union(pruned)
     formerly, alike = dict[str, Job](), dict[Definition, list[Job]]()
     for job in list(state.jobs.values()) if new else ():
         yield None
         if job.key not in kept:
             formerly |= {each.definition.key: job for each in state.revisions.get(job.uid, ())}
-            if job.definition.owner in owners:
-                alike.setdefault(_without_names(job.definition), []).append(job)
+            if job.definition.owner in owners and (job.definition.owner or is_from_file(state, job)):
+                alike.setdefault(without_names(job.definition), []).append(job)
     for key, definition in new.items():
-        equal = alike.get(_without_names(definition), ()) if alike else ()
+        is_new = bool(alike) and returning_job(sight_of(state).state, definition) is None
+        equal = alike.get(without_names(definition), ()) if is_new else ()
         if (found := formerly.get(key, equal[0] if len(equal) == 1 else None)) is None:
             yield None
             continue
         name, old = short_name(found.key), found.definition
         line = f'moved_from = "{found.key.removeprefix(definition.namespace + "/")}"'
         fate = "is deleted with its history" if old.owner in pruned else "stays, and both run"
+        late = late_move(key, found.key, is_pruned=old.owner in pruned)
         if key not in formerly:
-            yield Rename(key, f"equals job {name}, which {fate}; to rename that job instead, add {line}")
+            yield Rename(key, f"equals job {name}, which {fate}; to rename that job instead, add {line}; {late}")
         elif (old.owner, old.task) == (definition.owner, definition.task):
             cure = f"write that name here, or add {line} to move it back; for two jobs, list both"
             yield Rename(key, f"this job was moved to {name}; {cure}", is_outdated=True)
         else:
-            yield Rename(key, f"job {name} had this name before, and {fate}; to move it back instead, add {line}")
+            cure = f"to move it back instead, add {line}; {late}"
+            yield Rename(key, f"job {name} had this name before, and {fate}; {cure}")
 
 
-def _without_names(definition: Definition) -> Definition:
+def late_move(key: str, former_key: str, *, is_pruned: bool) -> str:
+    """Say what must come before a `moved_from`, if the file without it was applied."""
+    if is_pruned:
+        return f"once this is applied, first apply the job as {short_name(former_key)} again, with --prune"
+    return f"once this is applied, `peercron job rm {shlex.quote(short_name(key))}` must come first"
+
+
+def without_names(definition: Definition) -> Definition:
     """Return a definition without what changes in a rename. The jobs in `after` may be renamed at the same time."""
     after, for_each = ("",) * len(definition.after), definition.for_each and replace(definition.for_each, step="")
     return replace(definition, name="", namespace="", owner="", description="", after=after, for_each=for_each)

@@ -16,6 +16,7 @@ from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.file_pauses import is_paused_by_hand, present_pause
 from peercron.core.queries.jobs.statuses import pause_after
 from peercron.core.queries.runs.lookups import live_runs
+from peercron.daemon.overview.rename_preview import late_move
 from peercron.formats.api.jobs_toml import Change
 from peercron.formats.jobspec.parse import JobSpec
 from peercron.formats.jobspec.render import render_job
@@ -51,8 +52,10 @@ def notes_on_file_job(
         yield note_on_return(deleted)
     if job is None:
         yield from notes_on_namesake(spec.definition, former_owners)
-        for key in [key for key in spec.moved_from if former_owners.get(key) == spec.definition.owner]:
-            yield f"moved_from: job {short_name(key)} is deleted; to get its history, first apply it under that name"
+    for key in [key for key in spec.moved_from if former_owners.get(key) == spec.definition.owner]:
+        if key not in state.job_uids and not _has_had_key(state, job, key):
+            cure = f"to get its history, first apply the job as {short_name(key)} again, without this one"
+            yield f"moved_from: job {short_name(key)} is deleted, so the key does nothing; remove it, or {cure}"
     if job is not None and is_paused_by_hand(job, now_ms) and not _repeats_pause(job, spec):
         details = "; ".join(filter(None, (job.paused_by, job.pause_note)))
         cure = f"`peercron job resume {short_name(spec.key)}` ends it"
@@ -67,8 +70,13 @@ def notes_on_file_job(
         if key in state.job_uids and key != change.get("moved_from"):
             owner = state.jobs[state.job_uids[key]].definition.owner
             whose = f"belongs to the owner {owner}" if owner else "has no owner"
-            cure = "remove the key" if job is not None else "to move it, first change only its owner"
+            cure = f"to move it, first apply the job as {short_name(key)}, with only its owner changed"
+            cure = "remove the key" if job is not None else f"{cure}; {late_move(spec.key, key, is_pruned=False)}"
             yield f"moved_from: job {short_name(key)} {whose}, and is not moved; {cure}"
+
+
+def _has_had_key(state: ClusterState, job: Job | None, key: str) -> bool:
+    return job is not None and any(each.definition.key == key for each in state.revisions.get(job.uid, ()))
 
 
 def _notes_on_pause(job: Job | None, spec: JobSpec, now_ms: int) -> list[str]:

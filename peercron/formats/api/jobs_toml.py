@@ -39,7 +39,7 @@ class JobsFiles(JobsFile):
 
     owner: owner of these jobs; `prune` needs it
     defaults: defaults for the keys of all jobs
-    more_owners: further owners whose other jobs `prune` deletes
+    more_owners: owners of the further files; `prune` deletes their other jobs too
     """
 
     more_owners: list[str] = msgspec.field(default_factory=list)

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 from unicodedata import normalize
 
+from peercron.core.limits import PRUNED_OWNERS_MAX
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.jobs_file import JobsFile
 from peercron.formats.jobspec.jobs_toml import FILE_BYTES_MAX, open_jobs_file
@@ -50,6 +51,14 @@ class FileSet:
     #: The key path of each entry of a section of `document`, such as `jobs[7]` -> its origin. Empty for a single file.
     origins: dict[str, Origin] = field(default_factory=dict)
     _locators: dict[str, Locator] = field(default_factory=dict)
+
+    def document_to_send(self, *, prune: bool) -> dict[str, Any]:
+        """Return the document for `plan` and `apply`, which names the owners of all files. Raises ConfigError."""
+        if prune:
+            return self.document_to_prune()
+        owners = dict.fromkeys([file.document.get("owner") or "" for file in self.files]) if self.files[1:] else {}
+        more = list(filter(None, owners))[: PRUNED_OWNERS_MAX - 1]
+        return self.document | {"more_owners": more} if len(owners) > 1 else self.document
 
     def document_to_prune(self) -> dict[str, Any]:
         """Return the document for a request with `prune`, which names the owners of all files.

@@ -478,4 +478,6 @@ COMMANDS: tuple[commands.Command, ...] = (
     PinRun("12/2000", 77),
     DismissFlow("12/e9"),
     ApplyJobs((CALL,), "import:shop", parameters=(("default/mail", ("to", "copies")),)),
+    ApplyJobs((), is_file=True, linked_owners=(("ops", ("db",)),), released=(("default/mail", "db"),)),
+    AdoptJobs("f1", 3, is_file=True, linked_owners=(("ops", ("db",)),), released=(("default/mail", "db"),)),
 )

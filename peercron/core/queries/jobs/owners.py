@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
+from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.resources import NOUNS, Resource, resource_key
 from peercron.core.model.script_names import without_script_name
@@ -39,6 +40,13 @@ def overwrites(job: Job, definition: Definition) -> bool:
     return all(replace(definition, owner=owner, task=task) != job.definition for task in tasks)
 
 
+def changes_more_than_owner(
+    job: Job, definition: Definition, paused: bool | None, status: JobStatus | None, now_ms: int
+) -> bool:
+    """Return whether the file of another owner changes the job's definition or its pause."""
+    return overwrites(job, definition) or pause_after_file(job, paused, status, now_ms) != present_pause(job)
+
+
 def owner_conflicts(state: ClusterState, command: ApplyJobs) -> Iterator[str]:
     """Yield for each job and resource why it needs `take_over`, or "". The state may change between two steps."""
     if not command.is_file or command.take_over or command.only_if_empty:
@@ -49,8 +57,7 @@ def owner_conflicts(state: ClusterState, command: ApplyJobs) -> Iterator[str]:
         if job is None or (owner := job.definition.owner) == definition.owner or owner in own:
             yield ""
             continue
-        pause = pause_after_file(job, paused.get(key), statuses.get(key), state.now_ms)
-        is_changed = overwrites(job, definition) or pause != present_pause(job)
+        is_changed = changes_more_than_owner(job, definition, paused.get(key), statuses.get(key), state.now_ms)
         yield coded("other_owner", "job", key, owner) if is_changed else ""
     for each in _claimed_resources(command):
         owner = owner_of(state, each)

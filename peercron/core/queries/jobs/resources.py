@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource, resource_key
 from peercron.core.row_copies import replace
@@ -17,6 +18,15 @@ def all_resources(state: ClusterState) -> list[Resource]:
         *(state.namespaces[name] for name in sorted(state.namespaces)),
     ]
     return [replace(each, owner=owner_of(state, each)) for each in found]
+
+
+def resources_of(definition: Definition) -> list[tuple[type, str]]:
+    """Return the kind and the name of each calendar, pool and channel that a job names."""
+    return [
+        *((DeclaredCalendar, name) for name in (*definition.include, *definition.exclude)),
+        *((DeclaredPool, name) for name in filter(None, [definition.pool])),
+        *((DeclaredChannel, name) for name in definition.notify.to),
+    ]
 
 
 def owner_of(state: ClusterState, resource: Resource) -> str:

@@ -27,6 +27,7 @@ from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.job_bodies import json_or_toml, notes_on_text, only_job, status_for_level
 from peercron.daemon.http.job_file_changes import difference, job_changes, note_waiting_runs
+from peercron.daemon.http.job_file_owners import fitted_to_owners
 from peercron.daemon.http.job_file_resources import (
     authorize_resources,
     needed_resources,
@@ -75,6 +76,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     command = await authorize_file(request, state, rights, command)
     refuse_newer_keys(state, command)
     owned = await _owned_jobs(state, command)
+    document, command, notes = await fitted_to_owners(request, document, command)
     await asyncio.sleep(0)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
     # level, other rules apply, so `checks_of_file` must check the definitions again.
@@ -89,7 +91,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     answer: api.Plan = {"changes": await job_changes(request, state, document, owned, command)}
     if document.resources or kept:
         answer["resource_changes"] = await resource_changes(request, state, document.resources, command) + kept
-    return answer
+    return answer | {"notes": notes} if notes else answer
 
 
 async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
@@ -139,13 +141,17 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     command = await authorize_file(request, state, rights_of(request), command)
     authorize_resources(request, command.resources)
     refuse_newer_keys(state, command)
-    changes = await job_changes(request, state, document, await _owned_jobs(state, command), command)
+    owned = await _owned_jobs(state, command)
+    document, command, notes = await fitted_to_owners(request, document, command)
+    changes = await job_changes(request, state, document, owned, command)
     of_resources = await resource_changes(request, state, document.resources, command) + kept
     planned_index = node_of(request).state.index
     done = await commit_job_file(request, command)
-    if done.index <= planned_index:  # an earlier try has made the changes, so the plan above is not theirs
-        return {"changed": int(done.value or 0), "changes": [], "repeated": True}
     answer: api.Applied = {"changed": int(done.value or 0), "changes": changes}
+    if notes:
+        answer["notes"] = notes
+    if done.index <= planned_index:  # an earlier try has made the changes, so the plan above is not theirs
+        return answer | {"changes": [], "repeated": True}
     return answer | {"resource_changes": of_resources} if of_resources else answer
 
 

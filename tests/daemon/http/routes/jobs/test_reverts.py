@@ -56,7 +56,7 @@ async def test_a_job_that_only_resembles_a_deleted_one_gets_a_note(site: Site) -
     await change(site, "apply", BILL)
     await change(site, "apply?prune=1")
     renamed = await change(site, "plan", BILL | {"name": "invoices", "moved_from": "bill"})
-    assert "first apply it under that name" in renamed["notes"][0]
+    assert "first apply the job as bill again" in renamed["notes"][0]
     assert "deleted job of the owner shop" in (await change(site, "plan", BILL, owner="crm"))["notes"][0]
     assert "deleted job of the owner shop" in (await site.put_job("bill"))["notes"][0]
 

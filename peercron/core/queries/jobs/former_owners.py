@@ -1,0 +1,18 @@
+"""Reads from the revisions of a job which files have had it."""
+
+from __future__ import annotations
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Job
+
+
+def is_from_file(state: ClusterState, job: Job) -> bool:
+    """Return whether a file has had the job. A change by hand does not take it out of its file."""
+    return job.is_applied or any(each.is_applied for each in state.revisions.get(job.uid, ()))
+
+
+def former_owners(state: ClusterState, job: Job) -> set[str]:
+    """Return the owners that have lost the job, and whose files may still have it. "" is a file without an owner."""
+    revisions = state.revisions.get(job.uid, ())
+    owners = {each.definition.owner for each in revisions if each.definition.owner or each.is_applied}
+    return owners - {job.definition.owner, *job.released_by}

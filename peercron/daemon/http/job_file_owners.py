@@ -1,0 +1,61 @@
+"""Fits a job file to what the files of its owner, and those of other owners, have had before."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from aiohttp import web
+
+from peercron.core import row_copies, rules
+from peercron.core.commands.jobs import ApplyJobs
+from peercron.daemon.http.interfaces import CLOCK
+from peercron.daemon.http.visible_node import visible_node
+from peercron.daemon.overview.absent_jobs import absent_jobs, owners_of_files
+from peercron.daemon.overview.handovers import Handovers, earlier_handovers, note_on_revert, note_on_staying
+from peercron.formats.jobspec.parse import JobsDocument, JobSpec
+from peercron.node.cooperative_iteration import filter_cooperatively, list_cooperatively
+
+
+class FittedFile(NamedTuple):
+    document: JobsDocument
+    command: ApplyJobs
+    #: The notes on what is not in the file.
+    notes: list[str]
+
+
+async def fitted_to_owners(request: web.Request, document: JobsDocument, command: ApplyJobs) -> FittedFile:
+    """Return the file without the jobs that stay with another owner. The command must be authorized."""
+    state, owners, allowed = visible_node(request).state, owners_of_files(document), command.prune_namespaces
+    namespaces = None if allowed is None else set(allowed)
+    jobs = await filter_cooperatively(
+        lambda job: namespaces is None or job.definition.namespace in namespaces, state.jobs.values()
+    )
+    if command.is_file and not command.take_over:
+        found = await earlier_handovers(state, jobs, document.specs, owners, request.app[CLOCK].wall_ms())
+        if found.staying or found.reverted:
+            specs = await list_cooperatively(_noted(spec, found) for spec in document.specs)
+            document, command = replace(document, specs=tuple(specs)), _without_jobs(command, found.staying)
+    absent = await absent_jobs(state, jobs, document, owners, command)
+    if command.is_file and state.level in rules.FILE_LINKS:
+        command = row_copies.replace(command, linked_owners=absent.linked_owners, released=absent.released)
+    return FittedFile(document, command, absent.notes)
+
+
+def _noted(spec: JobSpec, found: Handovers) -> JobSpec:
+    if owner := found.staying.get(spec.key):
+        definition = row_copies.replace(spec.definition, owner=owner)
+        return replace(spec, definition=definition, notes=(note_on_staying(owner), *spec.notes))
+    if owner := found.reverted.get(spec.key):
+        return replace(spec, notes=(note_on_revert(owner), *spec.notes))
+    return spec
+
+
+def _without_jobs(command: ApplyJobs, keys: dict[str, str]) -> ApplyJobs:
+    return row_copies.replace(
+        command,
+        definitions=tuple([each for each in command.definitions if each.key not in keys]),
+        paused=tuple([pair for pair in command.paused if pair[0] not in keys]),
+        statuses=tuple([pair for pair in command.statuses if pair[0] not in keys]),
+        moves=tuple([pair for pair in command.moves if pair[1] not in keys]),
+    )

@@ -1,0 +1,65 @@
+"""Keeps a job with the owner that has copied it, although the files of its former owner still have it.
+
+Otherwise each `apply` would take the job back, and the former owner would delete it with `--prune`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.former_owners import former_owners
+from peercron.core.queries.jobs.owners import changes_more_than_owner
+from peercron.formats.jobspec.parse import JobSpec
+from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.views.sight import sight_of
+
+
+class Handovers(NamedTuple):
+    """The jobs of a file that have gone from its owner to another one. Both tables have that other owner, by key."""
+
+    staying: dict[str, str]
+    #: The file has exactly the jobs of the other owner. So it is the revert of a commit that renamed its owner.
+    reverted: dict[str, str]
+
+
+async def earlier_handovers(
+    state: ClusterState, jobs: Sequence[Job], specs: Sequence[JobSpec], owners: Collection[str], now_ms: int
+) -> Handovers:
+    """Return the jobs that the file would take back. `jobs`: all that its sender may define. `owners`: the file's."""
+    claims = dict[tuple[str, str], set[str]]()
+    async for spec in iterate_cooperatively(specs):
+        job, owner = state.jobs.get(state.job_uids.get(spec.key, "")), spec.definition.owner
+        if job is None or (holder := job.definition.owner) == "" or holder in owners:
+            continue
+        is_equal = not changes_more_than_owner(job, spec.definition, spec.paused, spec.status, now_ms)
+        if is_equal and owner in former_owners(state, job):  # `apply` refuses a file that changes more
+            claims.setdefault((owner, holder), set()).add(spec.key)
+    given, present, listed = Handovers({}, {}), dict[str, set[str]](), dict[str, set[str]]()
+    async for job in iterate_cooperatively(jobs if claims else ()):
+        present.setdefault(job.definition.owner, set()).add(job.key)
+    async for spec in iterate_cooperatively(specs if claims else ()):
+        if not _returns(state, spec.definition, now_ms):
+            listed.setdefault(spec.definition.owner, set()).add(spec.key)
+    for (owner, holder), keys in claims.items():
+        is_revert = present.get(holder) == listed[owner] and not (owner and owner in present)
+        (given.reverted if is_revert else given.staying).update(dict.fromkeys(keys, holder))
+    return given
+
+
+def _returns(state: ClusterState, definition: Definition, now_ms: int) -> bool:
+    return returning_job(sight_of(state).state, definition, now_ms) is not None
+
+
+def note_on_staying(owner: str) -> str:
+    return (
+        f"it stays with the owner {owner}, whose files have taken it from these; "
+        "remove it here, or take it back with --take-over"
+    )
+
+
+def note_on_revert(owner: str) -> str:
+    return f"it comes back from the owner {owner}, as after a rename; if that owner's files have it too, keep it in one"
