@@ -55,4 +55,5 @@ def has_had_task(deleted: DeletedJob, definition: Definition, *, is_import: bool
             return each.task.target
         return without_script_name(each.task), each.params
 
-    return task_of(definition) in [task_of(each.definition) for each in (deleted.job, *deleted.revisions)]
+    earlier = [deleted.job.definition, *[each.definition for each in deleted.revisions]]
+    return task_of(definition) in map(task_of, earlier)
