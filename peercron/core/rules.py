@@ -269,6 +269,8 @@ FILLED_DISKS: Final = from_level(7)
 LOST_TIME: Final = from_level(7)
 #: An import declares the parameters of its functions, so that a step notices if a deployment has renamed one.
 DECLARED_PARAMETERS: Final = from_level(7)
+#: The import of an application declares a default limit for the parts of its steps.
+DEFAULT_PART_LIMITS: Final = from_level(7)
 #: A Python step, also a call, leaves any JSON value for later steps, and not only an object.
 STEP_VALUES: Final = from_level(7)
 #: An item whose run has no live attempt can be cancelled and rescheduled, whatever the run waits for.

@@ -29,6 +29,7 @@ from peercron.formats.jobspec.concurrency_notes import concurrency_warnings
 from peercron.formats.jobspec.parse import JobsDocument
 from peercron.node.module_documents import (
     ModuleJobs,
+    changed_part_limits,
     declared_parameters,
     has_new_parameters,
     read_module,
@@ -216,7 +217,8 @@ class JobImports:
         siblings = {f"import:{module}" for module in self._imported}
 
         def wanted(state: ClusterState) -> ApplyJobs | None:
-            return import_command(state, jobs.document, jobs.kept, siblings.__contains__, jobs.parameters)
+            limits = jobs.defaults_per_node
+            return import_command(state, jobs.document, jobs.kept, siblings.__contains__, jobs.parameters, limits)
 
         def accepted(state: ClusterState) -> ApplyJobs | None:
             refusals.clear()
@@ -278,11 +280,12 @@ def import_command(
     kept: Collection[str] = (),
     is_sibling: Callable[[str], bool] = lambda _: False,
     parameters: Mapping[str, Sequence[str]] | None = None,
+    defaults_per_node: Mapping[str, int] | None = None,
 ) -> ApplyJobs | None:
     """Return the command that makes the jobs of `document.owner` match the document, or None if they match already.
 
     The jobs with the keys in `kept` are not deleted. For `is_sibling`, see `changed_pools`. `parameters` are those
-    of the functions, by "module:name".
+    of the functions, by "module:name". `defaults_per_node` are the limits of an application's parts, by key.
     """
     owned = {job.key: job.definition for job in state.jobs.values() if job.definition.owner == document.owner}
     skipped = skipped_jobs(state, document)
@@ -290,7 +293,8 @@ def import_command(
     definitions = {key: owned[key] for key in kept if key in owned} | {spec.key: spec.definition for spec in specs}
     pools = tuple(changed_pools(state, document, skipped, is_sibling))
     declared = declared_parameters(state, specs, parameters or {})
-    if definitions == owned and not pools and not has_new_parameters(state, declared):
+    limits = changed_part_limits(state, specs, defaults_per_node or {})
+    if definitions == owned and not pools and not limits and not has_new_parameters(state, declared):
         return None
     # An import sets `paused` only for new jobs. After that, operators pause and resume them.
     paused = tuple((spec.key, spec.paused) for spec in specs if spec.paused is not None and spec.key not in owned)
@@ -301,6 +305,7 @@ def import_command(
         resources=pools,
         take_over=bool(pools),
         parameters=declared,
+        defaults_per_node=limits,
     )
 
 

@@ -6,6 +6,7 @@ The document of a module is the content of a jobs.toml, with these further keys:
 - "pool", in the table of a job, may declare the pool; see `formats.jobspec.declared_pools`.
 - "failed": the modules of a package that cannot be imported, each with the reason.
 - "parameters": "module:name" -> the parameters of that function, if it has any.
+- "limits_parts": its steps get the default of `execution.attached.part_limits`, because it is an application's.
 - "warnings": sentences about code that does not do what it seems to do.
 - "outside": key -> "module:name" of the decorated functions in other modules.
 """
@@ -27,10 +28,11 @@ from peercron.core.reasons import words
 from peercron.core.row_copies import replace as replace_row
 from peercron.core.validation.jobs import flaw
 from peercron.errors import ConfigError
+from peercron.execution.attached.part_limits import default_per_node
 from peercron.formats.jobspec.declared_pools import split_pool
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec, read_document, read_job
 
-_FURTHER_KEYS: Final = ("failed", "parameters", "warnings", "outside")
+_FURTHER_KEYS: Final = ("failed", "parameters", "limits_parts", "warnings", "outside")
 
 
 @dataclass(slots=True)
@@ -42,6 +44,8 @@ class ModuleJobs:
     failed: Mapping[str, str]
     #: "module:name" -> the parameters of that function.
     parameters: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    #: Key -> the `Job.default_per_node` of the job.
+    defaults_per_node: dict[str, int] = field(default_factory=dict)
     refusals: list[str] = field(default_factory=list)
     #: Keys of the jobs that keep their earlier version, because the new one is refused or unknown.
     kept: set[str] = field(default_factory=set)
@@ -66,6 +70,7 @@ def read_module(document: Mapping[str, Any], owned: Mapping[str, str]) -> Module
                 spec = read_job(plain, owner=found.document.owner)
                 if (first := specs.setdefault(spec.key, (spec, target)))[0] is spec:
                     pools |= {pool.name: pool} if pool else {}
+                    found.defaults_per_node[spec.key] = default_per_node(table) if "limits_parts" in document else 0
                     continue
                 reason = f"{first[1]} is the job {spec.key} too, and only that one runs: give one another name"
         except ConfigError as error:
@@ -124,10 +129,26 @@ def without_refused(state: ClusterState, command: ApplyJobs, refusals: dict[str,
     used = {each.pool for key, each in wanted.items() if accepted.get(key) == each}
     pools = tuple(each for each in command.resources if each.name in used)
     parameters = tuple((key, names) for key, names in command.parameters if accepted.get(key) == wanted[key])
-    if accepted == present and not pools and not has_new_parameters(state, parameters):
+    limits = tuple((key, most) for key, most in command.defaults_per_node if accepted.get(key) == wanted[key])
+    if accepted == present and not pools and not limits and not has_new_parameters(state, parameters):
         return None
-    definitions = tuple(accepted.values())
-    return replace_row(command, definitions=definitions, paused=paused, resources=pools, parameters=parameters)
+    command = replace_row(command, definitions=tuple(accepted.values()), paused=paused, resources=pools)
+    return replace_row(command, parameters=parameters, defaults_per_node=limits)
+
+
+def changed_part_limits(
+    state: ClusterState, specs: Iterable[JobSpec], defaults_per_node: Mapping[str, int]
+) -> tuple[tuple[str, int], ...]:
+    """Return `ApplyJobs.defaults_per_node` for those of these jobs that have another limit in the cluster."""
+    if state.level not in rules.DEFAULT_PART_LIMITS:
+        return ()
+    changed = []
+    for spec in specs:
+        job, most = state.jobs.get(state.job_uids.get(spec.key, "")), defaults_per_node.get(spec.key, 0)
+        # A new step may be a deleted one, which returns with its limit.
+        if spec.definition.for_each is not None and (job is None or most != job.default_per_node):
+            changed.append((spec.key, most))
+    return tuple(changed)
 
 
 def declared_parameters(

@@ -67,6 +67,7 @@ TESTS: Final = {
         "core/queries/flows/test_step_results.py::test_a_step_by_hand_misses_only_an_object_from_level_7_on",
         "testing/test_steps_like_calls.py::test_a_call_leaves_a_number_for_its_flow_from_level_7_on",
         "node/test_declared_parameters.py::test_an_import_declares_parameters_from_level_7_on",
+        "node/test_part_limits.py::test_an_upgrade_limits_the_parts_without_a_new_revision",
         "node/test_health_checks.py::test_a_report_names_its_file_from_level_7_on",
         "node/test_reconciler_reports.py::test_a_filled_disk_is_reported_from_level_7_on",
         "node/test_reconciler_reports.py::test_the_retry_after_of_an_http_job_is_reported_from_level_7_on",

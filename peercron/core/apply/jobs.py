@@ -39,6 +39,7 @@ from peercron.core.apply.job_moves import (
 )
 from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners, unindex_triggers
 from peercron.core.apply.modes.slice_mode import arrange
+from peercron.core.apply.part_limits import declare_part_limits, without_outdated_part_limit
 from peercron.core.apply.pool_queues import leave_pool_queue, rank_again
 from peercron.core.apply.queue_item_runs import move_waiting_runs
 from peercron.core.apply.resources import refusal_of_count, refusal_of_resource, store_owners, store_resources
@@ -242,6 +243,7 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
         if key in parameters:
             declare_parameters(state, job.uid, parameters[key])
     store_file_links(state, command)
+    declare_part_limits(state, command.defaults_per_node, wanted)
     if len(state.returnable_jobs) < returnable:
         restore_job_order(state, staying)
     if pruned:
@@ -556,6 +558,7 @@ def _edit(
     job = revisions.as_next_revision(state, present, job, is_applied=is_applied, restored=restored)
     job = without_outdated_signature(state, job, present.definition)
     job = with_links_for_owner(job, present.definition.owner)
+    job = without_outdated_part_limit(job, present.definition)
     state.jobs[job.uid] = job
     if definition.namespace != present.definition.namespace:
         leave_namespace(state, present)

@@ -87,6 +87,8 @@ class ApplyJobs(Command):
     linked_owners: tuple[tuple[str, tuple[str, ...]], ...] = since(7, default=())
     #: Pairs of (job key, an owner to add to `Job.released_by`).
     released: tuple[tuple[str, str], ...] = since(7, default=())
+    #: Pairs of (key in `definitions`, `Job.default_per_node`). Others keep theirs, unless an edit ends it.
+    defaults_per_node: tuple[tuple[str, int], ...] = since(7, default=())
 
 
 @command("stage_jobs", since=3, is_data=True)

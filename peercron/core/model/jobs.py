@@ -252,6 +252,8 @@ class Job:
     linked_owners: tuple[str, ...] = since(7, default=())
     #: Former owners whose files were since applied without the job; see `queries.jobs.former_owners`.
     released_by: tuple[str, ...] = since(7, default=())
+    #: Counts as `concurrency.per_node` for its parts. The import of an application has declared it. 0: none.
+    default_per_node: int = since(7, default=0)
 
     @property
     def key(self) -> str:

@@ -24,7 +24,7 @@ from peercron.core.placement.shard_actions import SHARED, shard_problem
 from peercron.core.placement.suspect_members import trusted_for
 from peercron.core.placement.workers import some_workers, takes_any_worker
 from peercron.core.queries.nodes.member_names_and_sessions import find_node
-from peercron.core.queries.pools.capacity import has_room_for, node_full
+from peercron.core.queries.pools.capacity import has_room_for, node_full, per_node_of
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 
@@ -99,7 +99,7 @@ def _choose(state: ClusterState, job: Job, run: Run) -> Choice:
     if online and not candidates:
         return Choice(None, coded("no_node_with_class", target_of(run.definition or job.definition)))
     if not candidates:
-        most = job.definition.concurrency.per_node
+        most = per_node_of(state, job.definition)
         return Choice(None, coded("no_node_with_room", most) if most else no_node(job.definition))
     trusted = trusted_for(run, candidates)
     free = _without_full(state, job, run, trusted)

@@ -16,19 +16,20 @@ from peercron.core.model.triggers import HookTrigger
 from peercron.core.model.workers import Worker
 from peercron.core.queries.nodes.health_checks import health_problem, is_probed_by_members
 from peercron.core.queries.nodes.workers import each_node_for
-from peercron.core.queries.pools.capacity import node_full
+from peercron.core.queries.pools.capacity import node_full, per_node_of
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 
 
-def eligible(state: ClusterState, definition: Definition) -> list[Member]:
+def eligible(state: ClusterState, definition: Definition, *, minds_limit: bool = True) -> list[Member]:
     """Return the members that can run the job now, in the order of `state.members`.
 
     The list is empty while the cluster ends all runs to restore a backup.
     """
     if state.stage is not None and state.stage.ending:
         return []
-    return [member for member in each_node_for(state, definition) if not ineligibility(state, definition, member)]
+    nodes = each_node_for(state, definition)
+    return [member for member in nodes if not ineligibility(state, definition, member, minds_limit=minds_limit)]
 
 
 def eligible_for_shards(state: ClusterState, definition: Definition) -> list[Member]:
@@ -39,17 +40,17 @@ def eligible_for_shards(state: ClusterState, definition: Definition) -> list[Mem
     does all the work.
     """
     one_does_all = definition.mode is Mode.CONTEND and definition.losers is Losers.SKIP
-    if state.level not in rules.WAITING_SHARDS or one_does_all or not definition.concurrency.per_node:
+    if state.level not in rules.WAITING_SHARDS or one_does_all or not per_node_of(state, definition):
         return eligible(state, definition)
-    return eligible(state, replace(definition, concurrency=Concurrency()))
+    return eligible(state, replace(definition, concurrency=Concurrency()), minds_limit=False)
 
 
-def ineligibility(state: ClusterState, definition: Definition, member: Member) -> str:
-    """Return why the member cannot run the job now, or "" if it can."""
+def ineligibility(state: ClusterState, definition: Definition, member: Member, *, minds_limit: bool = True) -> str:
+    """Return why the member cannot run the job now, or "" if it can. `minds_limit`: the job's `per_node` counts."""
     reason = exclusion(state, definition, member)
     if not reason and definition.checks:
         reason = health_problem(state, definition, member)
-    if not reason and definition.concurrency.per_node:
+    if not reason and minds_limit:
         reason = node_full(state, definition, member.info.id)
     return reason
 

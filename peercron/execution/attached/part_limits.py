@@ -1,7 +1,7 @@
 """Keeps the parts of an application's jobs from flooding its host and its database.
 
-Each part has a thread or a process, and usually a connection to the database that the web server needs too. The limit
-becomes a key of the job, so each release obeys it, and `job show` and the reasons of waiting parts name it.
+Each part has a thread or a process, and usually a connection to the database that the web server needs too. An import
+declares the limit beside the definition, as `Job.default_per_node`. So an upgrade makes no new revision of the job.
 """
 
 from __future__ import annotations
@@ -21,22 +21,28 @@ QUIET_SHARDS_MAX: Final = 32
 _LIMITS: Final = ("concurrency", "pool")
 
 
-def with_part_limits(module: ImportedModule) -> ImportedModule:
-    """Return the module with a `concurrency` for each job whose data decides the number of its parts.
+def default_per_node(table: Mapping[str, Any]) -> int:
+    """Return the limit for an application's job whose data decides the number of its parts. 0: it gets none.
 
     Other parts keep starting together, because they may wait for each other or never end: those with `sync` or one for
     each process, and the fixed number of `shards`.
     """
+    return PARTS_PER_PROCESS if "for_each" in table and _is_unlimited(table) else 0
+
+
+def with_part_limits(module: ImportedModule) -> ImportedModule:
+    """Return an application's module with "limits_parts" if a job needs that, and with warnings of many shards."""
     if module.document is None:
         return module
-    jobs, warnings = [], [*module.document.get("warnings", ())]
-    for table in module.document["jobs"]:
-        is_unlimited = not any(key in table for key in _LIMITS)
-        needs_limit = is_unlimited and "for_each" in table
-        jobs.append(table | {"concurrency": {"per_node": PARTS_PER_PROCESS}} if needs_limit else table)
-        if is_unlimited and isinstance(shards := table.get("shards"), int) and shards > QUIET_SHARDS_MAX:
-            warnings.append(_flood_warning(table))
-    return replace(module, document=module.document | {"jobs": jobs} | ({"warnings": warnings} if warnings else {}))
+    sharded = [table for table in module.document["jobs"] if isinstance(table.get("shards"), int)]
+    flooding = [table for table in sharded if _is_unlimited(table) and table["shards"] > QUIET_SHARDS_MAX]
+    warnings = [*module.document.get("warnings", ()), *map(_flood_warning, flooding)]
+    more = {"limits_parts": any(map(default_per_node, module.document["jobs"])), "warnings": warnings}
+    return replace(module, document=module.document | {key: value for key, value in more.items() if value})
+
+
+def _is_unlimited(table: Mapping[str, Any]) -> bool:
+    return not any(key in table for key in _LIMITS)
 
 
 def _flood_warning(table: Mapping[str, Any]) -> str:

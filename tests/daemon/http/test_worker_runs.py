@@ -236,6 +236,14 @@ async def test_it_declares_the_parameters_of_its_functions(site, application, na
     assert [job.parameters for job in site.node.state.jobs.values()][1:] == [("to",)] * (status == 200)
 
 
+async def test_its_steps_get_the_default_limit_for_parts(site, application):
+    each = {"after": ["split"], "for_each": {"step": "split", "result": "parts", "param": "part"}}
+    jobs = [{"name": "split"}, {"name": "ship"} | each, {"name": "flood", "concurrency": {"per_node": 0}} | each]
+    body = {"module": "app", "jobs": [job | {"namespace": "shop", "class": f"app:{job['name']}"} for job in jobs]}
+    assert (await site.ask("POST", "/v1/workers:import", body, **with_token(application))).status == 200
+    assert [job.default_per_node for job in site.node.state.jobs.values()][1:] == [0, 2, 0]
+
+
 async def test_it_keeps_a_job_that_another_module_is_about_to_take_over(site, application):
     await define(site, application, {}, {"name": "gone"})
     body = {"module": "app", "jobs": [], "kept": ["shop/mail", "shop/unknown"]}

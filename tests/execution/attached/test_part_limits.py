@@ -15,8 +15,8 @@ def module_with(**keys):
 
 
 def test_a_step_with_for_each_runs_two_parts_for_each_process():
-    (spec,) = read_module(with_part_limits(module_with(**EACH)).document, {}).document.specs
-    assert (spec.definition.concurrency.per_node, spec.definition.concurrency.per_job) == (2, 0)
+    assert read_module(with_part_limits(module_with(**EACH)).document, {}).defaults_per_node == {"default/ship": 2}
+    assert read_module(module_with(**EACH).document, {}).defaults_per_node == {"default/ship": 0}, "no application"
 
 
 @pytest.mark.parametrize(

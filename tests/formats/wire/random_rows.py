@@ -480,4 +480,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     ApplyJobs((CALL,), "import:shop", parameters=(("default/mail", ("to", "copies")),)),
     ApplyJobs((), is_file=True, linked_owners=(("ops", ("db",)),), released=(("default/mail", "db"),)),
     AdoptJobs("f1", 3, is_file=True, linked_owners=(("ops", ("db",)),), released=(("default/mail", "db"),)),
+    ApplyJobs((CALL,), "import:shop", defaults_per_node=(("default/mail", 2),)),
 )

@@ -57,7 +57,8 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     waiting = sum(run.live_attempt is None for run in busy)
     consumers = _consumers(state, job, waiting + TAKEN_PER_JOB_MAX)
     free = sum(
-        limit_on_node(job.definition, node) - live_attempts_of(state, job.uid, node.info.id) for node in consumers
+        limit_on_node(state, job.definition, node) - live_attempts_of(state, job.uid, node.info.id)
+        for node in consumers
     )
     most = min(limits.per_job or LIVE_RUNS_PER_JOB_MAX, LIVE_RUNS_PER_JOB_MAX)
     return max(0, min(free - waiting, most - len(busy), of_pool))
@@ -95,7 +96,7 @@ def first_with_room(state: ClusterState, job: Job, run: Run, candidates: Sequenc
         return least_loaded(state, job, run, candidates)  # this run was created before the job had mode queue
     others = preferred_members(run, candidates)
     chosen = min(others, key=lambda member: _rank(state, job, run, member))
-    busy, most = live_attempts_of(state, job.uid, chosen.info.id), limit_on_node(job.definition, chosen)
+    busy, most = live_attempts_of(state, job.uid, chosen.info.id), limit_on_node(state, job.definition, chosen)
     return Choice(chosen, coded("next_item", delivery.items[0], delivery.queue, busy, most))
 
 

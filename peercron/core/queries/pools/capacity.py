@@ -33,16 +33,24 @@ def job_full(state: ClusterState, job: Job, run: Run) -> str:
     return coded("job_full", most)
 
 
-def limit_on_node(definition: Definition, member: Member | None) -> int:
+def per_node_of(state: ClusterState, definition: Definition) -> int:
+    """Return the job's `concurrency.per_node`, or the default that its application has declared. 0: no limit."""
+    if definition.concurrency.per_node or definition.for_each is None:
+        return definition.concurrency.per_node
+    job = state.jobs.get(state.job_uids.get(definition.key, ""))
+    return job.default_per_node if job is not None else 0
+
+
+def limit_on_node(state: ClusterState, definition: Definition, member: Member | None) -> int:
     """Return the job's `concurrency.per_node` for a node. Each attached process of an application counts as a node."""
-    return definition.concurrency.per_node * (1 if member is None else max(1, member.processes))
+    return per_node_of(state, definition) * (1 if member is None else max(1, member.processes))
 
 
 def node_full(state: ClusterState, definition: Definition, member_id: str) -> str:
     """Return a reason if the member has reached the job's limit `concurrency.per_node`, or else ""."""
-    if not definition.concurrency.per_node:
+    if not per_node_of(state, definition):
         return ""
-    most = limit_on_node(definition, find_node(state, member_id))
+    most = limit_on_node(state, definition, find_node(state, member_id))
     uid = state.job_uids.get(definition.key, "")
     return coded("node_full", most) if live_attempts_of(state, uid, member_id) >= most else ""
 

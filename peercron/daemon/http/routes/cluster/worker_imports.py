@@ -14,6 +14,7 @@ from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.worker_runs import WORKER_RUN, WorkerRun
 from peercron.errors import ConfigError, Problem, Refused
+from peercron.execution.attached.part_limits import default_per_node
 from peercron.formats.api import workers as api
 from peercron.formats.jobspec.declared_pools import contradictions, split_pool
 from peercron.formats.jobspec.parse import JobsDocument, read_document
@@ -57,9 +58,10 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     if moved := [spec.key for spec in document.specs if spec.key in asked and module_of(state, spec.key, group)]:
         await commit(request, handover_command(state, moved, owner))
         state = await fresh_state(request)
+    limits = {spec.key: default_per_node(table) for spec, table in zip(document.specs, tables, strict=True)}
     skipped, command = (
         skipped_jobs(state, document),
-        import_command(state, document, body.kept, lambda other: other.endswith(f"@{group}"), body.parameters),
+        import_command(state, document, body.kept, lambda other: other.endswith(f"@{group}"), body.parameters, limits),
     )
     changed = int((await commit(request, command)).value or 0) if command is not None else 0
     answer: api.Imported = {
