@@ -304,7 +304,7 @@ def export(**filters: str | None) -> None:
     """Print all jobs and what they can use as a jobs.toml.
 
     With a filter, it has only the calendars, pools and channels that the chosen jobs use. `apply` creates those that
-    are missing, and replaces only those that belong to the --owner.
+    are missing, and replaces only those that belong to the --owner. That option alone adds the owner's unused ones.
 
     If you pass the output to `peercron apply`, nothing changes. -o json prints JSON, which `apply` also accepts.
     """

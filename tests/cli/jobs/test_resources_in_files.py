@@ -93,3 +93,11 @@ def test_an_edit_of_an_owners_exported_calendar_has_its_effect(shell: Shell) -> 
     edited = exported.replace('"12-25"', '"12-25", "12-26"')
     assert "days: adds 12-26" in shell.ok("apply", "-f", "-", "--prune", stdin=edited)
     assert shell.ok("job", "export", "--owner", "ops") == edited
+
+
+def test_an_owners_export_has_all_that_its_files_had(shell: Shell) -> None:
+    shell.ok("apply", "-f", "-", stdin=f'owner = "ops"\n{SHARED}cluster = true\n{JOBS}')
+    exported = shell.ok("job", "export", "--owner", "ops")
+    assert exported == shell.ok("job", "export")
+    assert shell.ok("apply", "-f", "-", "--prune", stdin=exported) == "applied: nothing to do\n"
+    assert "[[channels]]" not in shell.ok("job", "export", "--owner", "ops", "--namespace", "default")

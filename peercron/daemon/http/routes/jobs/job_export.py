@@ -41,8 +41,8 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     """Export all jobs as one file. If this file is applied again, nothing changes.
 
     The file also has the calendars, pools and channels. ?namespace=, ?owner= and ?tag= select jobs, with those that
-    they use. These have `if_missing`, unless they belong to the ?owner=. ?name= selects one job alone. ?format=toml
-    returns TOML instead of JSON.
+    they use. These have `if_missing`, unless they belong to the ?owner=. That filter alone also selects the owner's
+    unused ones. ?name= selects one job alone. ?format=toml returns TOML instead of JSON.
     """
     state = await fresh_visible_state(request)
     check_readable(request, query.namespace)
@@ -53,7 +53,7 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
         chosen = await chosen_jobs(state, query.namespace, query.owner, query.tag)
         jobs = [job async for job in iterate_cooperatively(chosen) if not is_one_off(job.definition)]
         if _is_filtered(query):
-            resources = await used_resources(resources, jobs)
+            resources = await _chosen_resources(resources, jobs, query)
     head = render_head(await list_cooperatively(job.definition for job in jobs))
     is_subset = query.name is None and "owner" in head and (query.namespace, query.tag) != (None, None)
     if is_subset and len(await chosen_jobs(state, None, head["owner"], None)) > len(jobs):
@@ -75,6 +75,14 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
 
 def _is_filtered(query: api.ExportQuery) -> bool:
     return (query.namespace, query.owner, query.tag) != (None, None, None)
+
+
+async def _chosen_resources(resources: list[Resource], jobs: list[Job], query: api.ExportQuery) -> list[Resource]:
+    """Return the resources that the jobs use. The export of a whole owner is its file, so it has all its own."""
+    is_whole_owner = bool(query.owner) and (query.namespace, query.tag) == (None, None)
+    own = [each for each in resources if is_whole_owner and each.owner == query.owner]
+    chosen = {(type(each), each.name): each for each in (*await used_resources(resources, jobs), *own)}
+    return [chosen[key] for each in resources if (key := (type(each), each.name)) in chosen]
 
 
 def _exported_resource(resource: Resource, query: api.ExportQuery, owner: str) -> dict[str, Any]:

@@ -178,7 +178,9 @@ async def test_a_filtered_export_has_the_resources_of_its_jobs(site: Site) -> No
     await site.ask("POST", "/v1/apply", {"pools": [POOL | {"name": "other"}], "jobs": [{"name": "b", "shell": "x"}]})
     channel = {key: value for key, value in CHANNEL.items() if key != "cluster"}
     used = {"calendars": CALENDAR, "pools": POOL, "channels": channel}
-    assert await exported(site, "?owner=ops") == FILE | {key: [used[key]] for key in used}
+    assert await exported(site, "?owner=ops") == FILE
+    assert await exported(site, "?owner=ops&namespace=default") == FILE | {key: [used[key]] for key in used}
+    assert (await exported(site, "?namespace=default"))["pools"] == [POOL | {"owner": "ops", "if_missing": True}]
     assert await exported(site, "?tag=none") == EMPTY
     assert (await exported(site, "?name=a")).keys() == {"version", "owner", "jobs"}
 
