@@ -99,10 +99,28 @@ def test_an_unchanged_job_gets_no_note_on_a_mere_suspicion(shell: Shell) -> None
     assert shell.ok("plan", "-f", "-", stdin=by_hand) == "no change\n"
 
 
+def test_a_repeated_apply_has_the_notes_of_the_lost_answer(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    shell.ok("apply", "-f", "-", stdin=POOL)
+    monkeypatch.setattr("peercron.client.idempotency.key_header", lambda method, path: {"Idempotency-Key": "same"})
+    text, both = f'{KEPT_POOL}[[jobs]]\nname = "a"\nshell = "x"\nnotify = "ops"', f"{shell.url},{shell.url}"
+    first, second = (shell.ok("apply", "-f", "-", stdin=text, PEERCRON_ADDR=both) for _ in range(2))
+    *notes, last = second.splitlines()
+    assert "the first answer was lost" in last
+    assert len(notes) == 3
+    assert set(notes) == {line.replace("    note:", "note: a:") for line in first.splitlines() if "note:" in line}
+
+
 @pytest.mark.parametrize("form", [("-o", "name"), ("-q",)])
 def test_job_add_prints_notes_that_fit_no_row_on_stderr(shell: Shell, form: tuple[str, ...]) -> None:
     result = shell("job", "add", "a", "--every", "1h", "--shell", "x", "--notify", "ops", *form)
     assert (result.stderr.startswith("note: notify: there is no channel ops"), "note" in result.stdout) == (True, False)
+
+
+@pytest.mark.parametrize("added", ['pause = {why = "x"}', 'pause = {why = "x"}\ntimeout = "1h"'])
+def test_job_edit_notes_a_key_without_effect(shell: Shell, monkeypatch: pytest.MonkeyPatch, added: str) -> None:
+    shell.ok("apply", "-f", "-", stdin=JOB)
+    monkeypatch.setattr("click.edit", lambda text, **_: text + added)
+    assert "pause: has no effect without paused = true" in shell.ok("job", "edit", "a", "--yes")
 
 
 @pytest.mark.parametrize("command", ["--apply", "--dry-run"])
@@ -111,3 +129,14 @@ def test_an_import_of_a_crontab_prints_the_notes_of_the_node_once(shell: Shell, 
     args = ("crontab", "import", command, str(path))
     assert shell(*args[:2], "--dry-run", args[3], "-o", "name").stderr.count("does not exist in Europe/Berlin") == 1
     assert shell.ok(*args).count("does not exist in Europe/Berlin") == 1
+
+
+@pytest.mark.parametrize("added", ['timeout = "1h"', '[[jobs]]\nname = "new"\nevery = "2h"\nshell = "y"'])
+def test_job_edit_is_no_file_that_the_other_jobs_have_left(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch, added: str
+) -> None:
+    shell.ok("apply", "-f", "-", stdin='owner = "ops"\n' + JOB + JOB.replace('"a"', '"other"'))
+    assert "other" in shell.ok("plan", "-f", "-", stdin=f'owner = "ops"\n{JOB}')
+    monkeypatch.setattr("click.edit", lambda text, **_: text + added)
+    result = shell("job", "edit", "a", "--yes")
+    assert (result.exit_code, "note:" in result.output) == (0, False)

@@ -296,22 +296,27 @@ async def _put_job(
         state = await fresh_state(request)  # another node may have just deleted the job
     uid, now_ms = state.job_uids.get(spec.key, ""), request.app[CLOCK].wall_ms()
     notes = notes_on_edit(state, uid, spec.definition, now_ms)
-    if (deleted := returning_job(state, spec.definition, now_ms, is_applied=False, is_file=False)) is not None:
-        if spec.paused is None and not has_had_task(deleted, spec.definition):
-            spec = replace(spec, paused=False)  # below RETURNING_TASKS, the job returns; at least it must run
-        uid, notes = deleted.job.uid, _notes_on_return(deleted, spec, now_ms)
-    elif returning_job(state, spec.definition, now_ms, is_applied=False) is not None:
-        notes = ["this is a new job, without the history of the deleted job, which had another task"]
-    elif not uid:
-        notes = notes_on_namesake(spec.definition, owners_of_deleted_jobs(state, now_ms, spec.key))
+    if not uid:
+        spec, uid, notes = as_new_job(state, spec, now_ms)
     spec = status_for_level(state, spec, spec.key, now_ms)
     done = await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status, minds_owner))
     if uid == f"{done.index:x}":  # an earlier try of this request has created the job
         status = 201
     reply = await _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
-    if notes := [*notes, *notes_on_concurrency(visible_node(request).state, [spec]).values()]:
+    if notes := [*notes, *notes_on_concurrency(visible_node(request).state, [spec]).values(), *spec.notes]:
         reply.body["notes"] = [*notes, *reply.body.get("notes", ())]
     return reply
+
+
+def as_new_job(state: ClusterState, spec: JobSpec, now_ms: int) -> tuple[JobSpec, str, list[str]]:
+    """Return the spec to store under a free name, the uid of a deleted job that returns or "", and notes on that."""
+    if (deleted := returning_job(state, spec.definition, now_ms, is_applied=False, is_file=False)) is not None:
+        if spec.paused is None and not has_had_task(deleted, spec.definition):
+            spec = replace(spec, paused=False)  # below RETURNING_TASKS, the job returns; at least it must run
+        return spec, deleted.job.uid, _notes_on_return(deleted, spec, now_ms)
+    if returning_job(state, spec.definition, now_ms, is_applied=False) is not None:
+        return spec, "", ["this is a new job, without the history of the deleted job, which had another task"]
+    return spec, "", notes_on_namesake(spec.definition, owners_of_deleted_jobs(state, now_ms, spec.key))
 
 
 def _notes_on_return(deleted: DeletedJob, spec: JobSpec, now_ms: int) -> list[str]:

@@ -26,7 +26,7 @@ from peercron.daemon.http.definition_access import authorize_definition, authori
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.job_bodies import json_or_toml, notes_on_text, only_job, status_for_level
-from peercron.daemon.http.job_file_changes import difference, job_changes, note_waiting_runs
+from peercron.daemon.http.job_file_changes import difference, job_changes, note_waiting_runs, notes_of_lost_answer
 from peercron.daemon.http.job_file_owners import fitted_to_owners
 from peercron.daemon.http.job_file_resources import (
     authorize_resources,
@@ -42,9 +42,11 @@ from peercron.daemon.http.request_parameters import (
     with_namespace,
 )
 from peercron.daemon.http.rights import require, rights_of
+from peercron.daemon.http.routes.jobs.jobs import as_new_job
 from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.draft_preview import DRAFT_RUNS_SHOWN, draft_details
 from peercron.daemon.overview.job_preview import preview
+from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.rename_preview import reverted_name
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import jobs_toml as api
@@ -118,9 +120,11 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     detailed: api.Draft = change
     detailed.update(await draft_details(state, spec, job, now_ms, query.timezone))
     note_waiting_runs(state, job, spec, change)
-    if note := notes_on_concurrency(visible_node(request).state, [spec]).get(spec.key):
-        change["notes"] = [*change.get("notes", ()), note]
-    if notes := (await notes_on_text(request)).get(0):
+    on_concurrency = notes_on_concurrency(visible_node(request).state, [spec]).values()
+    if more := [*on_concurrency, *notes_on_user(spec.definition, node_of(request).status()), *spec.notes]:
+        change["notes"] = [*change.get("notes", ()), *more]
+    on_return = as_new_job(state, spec, now_ms)[2] if job is None and spec.key not in state.job_uids else []
+    if notes := [*(await notes_on_text(request)).get(0, ()), *on_return]:
         change["notes"] = [*notes, *change.get("notes", ())]
     return change
 
@@ -151,6 +155,8 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     if notes:
         answer["notes"] = notes
     if done.index <= planned_index:  # an earlier try has made the changes, so the plan above is not theirs
+        if lost := await notes_of_lost_answer(request, state, document, changes, of_resources):
+            answer["notes"] = [*lost, *notes]
         return answer | {"changes": [], "repeated": True}
     return answer | {"resource_changes": of_resources} if of_resources else answer
 

@@ -9,6 +9,7 @@ import pytest
 from peercron.daemon.http import job_file_changes
 from peercron.daemon.http.job_file_resources import CALENDAR_PREVIEWS_MAX
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX
+from peercron.formats.jobspec.jobs_toml import to_toml
 from tests.daemon.http.conftest import Site
 
 AS_TOML = {"headers": {"Content-Type": "application/toml"}}
@@ -59,8 +60,25 @@ async def test_an_unchanged_job_that_a_late_calendar_stops_gets_a_note(site: Sit
     assert "does not run any more" in note
 
 
+async def test_a_file_a_draft_and_a_saved_job_get_the_same_notes(site: Site) -> None:
+    job = JOB | {"retry": {"max": 1}, "pause": {"why": "x"}, "pool": "db", "user": "www", "workers": ["web"]}
+    document = {"defaults": {"retry": {"max": 3, "base": "1m"}}, "jobs": [job]}
+    (expected,) = await notes(site, "plan", document)
+    assert {note.partition(":")[0] for note in expected} == {"workers", "pool", "user", "pause", "retry"}
+    for route in ("plan", "plan?draft=1"):
+        assert await notes(site, route, to_toml(document), **AS_TOML) == [expected]
+    assert sorted((await site.ask("PUT", "/v1/jobs/a", to_toml(document), **AS_TOML)).json["notes"]) == sorted(expected)
+
+
 async def test_the_advice_on_if_missing_names_the_owner_that_would_refuse_it(site: Site) -> None:
     await notes(site, "apply", {"owner": "db", "pools": [{"name": "db", "size": 2}]})
     document = {"owner": "ops", "pools": [{"name": "db", "size": 3, "if_missing": True}], "jobs": [JOB]}
     (change,) = (await site.ask("POST", "/v1/plan", document)).json["resource_changes"]
     assert change["notes"] == ["it keeps the cluster's size; to change that, edit the files of its owner db"]
+
+
+async def test_a_draft_says_that_a_deleted_job_returns(site: Site) -> None:
+    document = {"owner": "ops", "jobs": [JOB]}
+    await notes(site, "apply", document)
+    await site.ask("DELETE", "/v1/jobs/a")
+    assert await notes(site, "plan?draft=1", document) == await notes(site, "plan", document) != [[]]
