@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import codecs
 import os
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -205,7 +206,11 @@ async def _check_signature(request: web.Request, secret: EnvEntry, bodies: list[
     if not key:
         detail = f"webhook_secret is empty on node {node_of(request).name}, so no signature can be checked"
         raise Refused("not_ready", detail)
-    if problem := flaw_of_signature(request.headers, bodies, key, request.app[CLOCK].wall_ms() / 1_000):
+    now_s = request.app[CLOCK].wall_ms() / 1_000
+    problem = flaw_of_signature(request.headers, bodies, key, now_s)
+    if problem == NOT_SIGNED:  # a sender that reads a copy of the secret's file may keep its byte-order mark
+        problem = flaw_of_signature(request.headers, bodies, codecs.BOM_UTF8 + key, now_s)
+    if problem:
         raise _forbidden(request, problem)
 
 

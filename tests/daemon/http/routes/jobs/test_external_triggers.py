@@ -150,6 +150,12 @@ async def test_the_file_of_a_secret_may_come_from_windows(hooked: Site, tmp_path
     assert (await hooked.ask("POST", "/v1/hooks/hooked", headers={"X-Gitlab-Token": SECRET})).status == 202
 
 
+async def test_a_sender_may_sign_with_the_byte_order_mark_of_the_same_file(hooked: Site, tmp_path: Path) -> None:
+    (tmp_path / "secret").write_bytes(key := SECRET.encode("utf-8-sig"))
+    headers = {"X-Hub-Signature-256": f"sha256={hmac.new(key, b'', 'sha256').hexdigest()}"}
+    assert (await hooked.ask("POST", "/v1/hooks/hooked", headers=headers)).status == 202
+
+
 async def test_a_pool_of_size_0_holds_runs_back_without_refusing_calls(site: Site) -> None:
     await site.ask("PUT", "/v1/pools/deploys", {"size": 0})
     await put(site, "hooked", webhook=True, overlap="queue_all", pool="deploys")
