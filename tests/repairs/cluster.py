@@ -11,6 +11,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from click.testing import CliRunner, Result
+
+from peercron.cli.root import cli
 from peercron.clock import ManualClock
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
@@ -93,6 +96,15 @@ class Cluster:
         status, answer = self.request(method, path, body)
         assert status < 300, (method, path, body, answer)
         return answer
+
+    def enter(self, *args: str, stdin: str = "") -> Result:
+        """Run the command line against the cluster."""
+        environ = {"PEERCRON_ADDR": self._url, "TZ": "UTC"}
+        result = self._run(asyncio.to_thread(CliRunner().invoke, cli, args, input=stdin, env=environ))
+        for error in (*self._errors, result.exception):
+            if isinstance(error, Exception):
+                raise error
+        return result
 
     def do(self, command: Command):
         state, model = self.state, self.model

@@ -24,7 +24,7 @@ TRIGGERS = {
     "tidy": {"schedule": "0 5 * * *"},
     "sweep": {"schedule": "0 5 * * *"},
 }
-#: Owner -> the jobs that its repository can have. `sweep` is the new name of the shop's `tidy`.
+#: Repository -> the jobs that it can have. `sweep` is the new name of the shop's `tidy`.
 NAMES = {
     "shop": ("pay", "extract", "clean", "load", "backup", "tidy"),
     "crm": ("orders", "rates", "invoice", "remind", "mailer", "parcels", "backup", "tidy"),
@@ -39,10 +39,17 @@ GROUPS = (
 
 
 class Commit(NamedTuple):
+    #: A repository may rename its owner, as from `shop` to `shop-2`. That of the shop may also be "".
     owner: str
     jobs: dict[str, dict]
     #: The days of the calendar `closed`. Empty: the repository has no calendar.
     closed: tuple[str, ...] = ()
+    #: True: the calendar has `if_missing`.
+    if_missing: bool = False
+
+    @property
+    def repository(self) -> str:
+        return repository_of(self.owner)
 
     def with_job(self, table: dict) -> Commit:
         return self._replace(jobs=self.jobs | {table["name"]: table})
@@ -57,7 +64,11 @@ class Commit(NamedTuple):
 
     def document(self) -> dict:
         calendars = [{"name": "closed", "days": [*self.closed]}] if self.closed else []
-        return {"owner": self.owner, "jobs": [*self.jobs.values()], "calendars": calendars}
+        return ({"owner": self.owner} if self.owner else {}) | {"jobs": [*self.jobs.values()], "calendars": calendars}
+
+
+def repository_of(owner: str) -> str:
+    return owner.partition("-")[0] or "shop"
 
 
 def without(table: dict, *keys: str) -> dict:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 from tests.repairs.manual_slots import DAY, HOUR, slots_of, text
 from tests.repairs.model import Judge
-from tests.repairs.repositories.commits import Commit, definition
+from tests.repairs.repositories.commits import NAMES, Commit, definition, repository_of
 
 #: A deleted job can return for so long; see docs/git.md.
 RETURN_WITHIN = 30 * DAY
@@ -29,6 +29,8 @@ class Job:
     #: "file", "hand", or "" if the job is not paused.
     pause: str = ""
     deleted_at: int = 0
+    #: The owners that have lost it, and have not applied all their files without it since.
+    former_owners: set[str] = field(default_factory=set)
     #: The slots that have succeeded. For the consumer of a queue: its items.
     done: set[int | str] = field(default_factory=set)
     #: Slot -> the params of its last attempt.
@@ -43,6 +45,10 @@ class Job:
     @property
     def name(self) -> str:
         return self.table["name"]
+
+    @property
+    def repository(self) -> str:
+        return repository_of(self.owner)
 
     def revise(self, table: dict) -> None:
         self.revisions += [table] if self.revisions[-1:] != [table] else []
@@ -70,6 +76,8 @@ class Model(Judge):
         self.jobs: dict[str, Job] = {}
         #: By owner and name.
         self.deleted: dict[tuple[str, str], Job] = {}
+        #: Repository -> the jobs that its files have had, each with whether they have lost it.
+        self.had: dict[str, dict[Job, bool]] = {repository: {} for repository in NAMES}
         self.closed: tuple[str, ...] = ()
         self.owner_of_closed = ""
         self.live: dict[str, Run] = {}
@@ -83,11 +91,13 @@ class Model(Judge):
 
     def overwritten(self, commit: Commit) -> list[str]:
         """Return the jobs and calendars of the other owner that the commit would change."""
-        is_changed = commit.closed not in ((), self.closed)
+        is_changed = (
+            commit.closed not in ((), self.closed) and not commit.if_missing and bool(commit.owner or commit.jobs)
+        )
         names = ["closed"] if is_changed and self.owner_of_closed not in ("", commit.owner) else []
         for name, table in commit.jobs.items():
             job = self.jobs.get(name)
-            if job is not None and job.owner != commit.owner:
+            if job is not None and job.owner not in ("", commit.owner):
                 is_equal = job.table == definition(table) and job.pause == job.pause_after(table)
                 names += [] if is_equal else [name]
         return names
@@ -98,34 +108,56 @@ class Model(Judge):
         for job in [job for job in self.jobs.values() if job.name not in commit.jobs]:  # the revert of a rename
             for then in [then for then in job.revisions if then["name"] in commit.jobs.keys() - self.jobs.keys()]:
                 found |= {then["name"]: job} if then["command"] == commit.jobs[then["name"]]["command"] else {}
-        return {name: job for name, job in found.items() if job is not None and job.owner == commit.owner}
+        return {name: job for name, job in found.items() if job is not None and self._may_move(commit, job, name)}
+
+    def _may_move(self, commit: Commit, job: Job, name: str) -> bool:
+        is_free = not job.owner and "moved_from" in commit.jobs[name] and name not in self.jobs
+        return job.owner == commit.owner or (is_free and not self.can_return(commit.owner, name))
 
     def pruned(self, commit: Commit) -> list[Job]:
         own = [job for job in self.jobs.values() if job.owner == commit.owner]
         return [job for job in own if job.name not in commit.jobs and job not in self.moves(commit).values()]
 
-    def apply(self, commit: Commit, *, prune: bool, take_over: bool) -> None:
-        takes_jobs = any(job.owner != commit.owner for name, job in self.jobs.items() if name in commit.jobs)
-        if commit.closed and (commit.closed != self.closed or take_over or takes_jobs):
-            self.closed, self.owner_of_closed = commit.closed, commit.owner
+    def apply(self, commit: Commit, *, prune: bool, take_over: bool, staying: set[str]) -> None:
+        """`staying`: the jobs of the commit that stay with another owner."""
+        taken = {name: table for name, table in commit.jobs.items() if name not in staying}
+        self._apply_calendar(commit._replace(jobs=taken), take_over=take_over)
+        for job in self.jobs.values() if prune or not commit.owner else ():
+            job.former_owners -= set() if job.name in commit.jobs else {commit.owner}
         for job in self.pruned(commit) if prune else ():
-            self.deleted[job.owner, job.name], job.deleted_at = self.jobs.pop(job.name), self.now
+            self.delete(job)
         for name, job in self.moves(commit).items():
             self.jobs[name] = self.jobs.pop(job.name)
             self.seen["a file renames a job" if "moved_from" in commit.jobs[name] else "a rename is reverted"] += 1
-        for name, table in commit.jobs.items():
+        for name, table in taken.items():
             job = self.jobs[name] = self.jobs.get(name) or self._returning(commit.owner, name) or Job(commit.owner)
             self.seen["only the owner changes"] += job.owner != commit.owner and not take_over
             self.seen["moved_from names a job of the other owner"] += table.get("moved_from") in self.jobs
             self.seen["a pause ends with its key"] += job.pause == "file" and "paused" not in table
             self.seen["a pause by hand meets paused = false"] += job.pause == "hand" and table.get("paused") is False
+            job.former_owners = (job.former_owners | {job.owner}) - {commit.owner}
             job.owner, job.pause = commit.owner, job.pause_after(table)
             job.revise(definition(table))
 
+    def _apply_calendar(self, commit: Commit, *, take_over: bool) -> None:
+        if not commit.closed or commit.if_missing:
+            return
+        losers = {job.owner for name, job in self.jobs.items() if name in commit.jobs}
+        is_taken = commit.closed != self.closed or take_over or self.owner_of_closed in ("", *losers)
+        if is_taken and (commit.owner or commit.jobs or take_over):
+            self.owner_of_closed = commit.owner
+        self.closed = commit.closed
+
+    def delete(self, job: Job) -> None:
+        self.deleted[job.owner, job.name], job.deleted_at = self.jobs.pop(job.name), self.now
+
+    def can_return(self, owner: str, name: str) -> bool:
+        return (job := self.deleted.get((owner, name))) is not None and self.now - job.deleted_at <= RETURN_WITHIN
+
     def _returning(self, owner: str, name: str) -> Job | None:
-        job = self.deleted.pop((owner, name), None)
-        if job is None or self.now - job.deleted_at > RETURN_WITHIN:
+        if not self.can_return(owner, name):
             return None
+        job = self.deleted.pop((owner, name))
         self.seen["a job returns with successes"] += bool(job.done)
         self.seen["a job returns with its pause"] += job.pause == "hand"
         return job
@@ -133,7 +165,7 @@ class Model(Judge):
     def check_export(self, exported: dict) -> None:
         """Compare the cluster's jobs and calendar with those that the commits have given it."""
         tables = {table["name"]: table for table in exported["jobs"]}
-        owners = {name: table.get("owner", exported.get("owner")) for name, table in tables.items()}
+        owners = {name: table.get("owner", exported.get("owner", "")) for name, table in tables.items()}
         wanted = {name: job.owner for name, job in self.jobs.items()}
         self.check(owners == wanted, "each job has its owner", f"{owners} instead of {wanted}")
         for name, job in self.jobs.items():

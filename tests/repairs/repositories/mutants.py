@@ -1,9 +1,10 @@
-"""Each mutant breaks one rule of `tests.repairs.repositories.model` in the code of peercron."""
+"""Each mutant breaks one rule of `tests.repairs.repositories.model` or `notes` in the code of peercron."""
 
 from __future__ import annotations
 
-from peercron.core.apply import backfill_reviews
-from peercron.core.queries.jobs import deleted_jobs, file_pauses, owners
+from peercron.cli.jobs import jobs_toml
+from peercron.core.apply import backfill_reviews, file_links
+from peercron.core.queries.jobs import deleted_jobs, file_pauses, former_owners, owners
 from peercron.core.queries.runs import params as run_params
 from peercron.core.queries.runs.lookups import entries_of
 from peercron.node import backfill_slots
@@ -73,5 +74,29 @@ MUTANTS = {
         _without_successes_of_first_job,
         "a join runs for each slot",
         scenes.a_join_gets_a_last_step,
+    ),
+    "13: the command line drops the notes on the whole file": Mutant(
+        jobs_toml.print_changes,
+        lambda real, options, changes, notes=(): real(options, changes),
+        "a job that has left its file is named",
+        scenes.a_job_leaves_a_file_without_an_owner,
+    ),
+    "13: the command line drops the note of an unchanged calendar": Mutant(
+        jobs_toml.print_changes,
+        lambda real, options, changes, notes=(): real(options, [each for each in changes if each["job"]], notes),
+        "an effect, or a note",
+        scenes.the_other_team_edits_its_export,
+    ),
+    "13: the cluster forgets the former owner of a file": Mutant(
+        file_links.store_file_links,
+        lambda *args: None,
+        "a job that has left its file is named",
+        scenes.a_renamed_owner_leaves_a_job_behind,
+    ),
+    "14: a file takes back a job that was copied": Mutant(
+        former_owners.former_owners,
+        lambda *args: set(),
+        "a copied job stays with its new owner",
+        scenes.the_other_team_copies_a_job,
     ),
 }

@@ -52,6 +52,29 @@ def a_former_name_goes_to_the_other_team(story: Story) -> None:
     _apply(story, _job("sweep", moved_from="tidy"))
 
 
+def a_job_leaves_a_file_without_an_owner(story: Story) -> None:
+    _apply(story, _job("tidy"), _job("backup"), owner="")
+    _apply(story, _job("backup"), owner="")
+
+
+def the_other_team_edits_its_export(story: Story) -> None:
+    _apply(story, _job("pay"))
+    story.push(Commit("crm", {"parcels": _job("parcels")}))
+    story.edit_export("crm")
+
+
+def a_renamed_owner_leaves_a_job_behind(story: Story) -> None:
+    _apply(story, _job("tidy"), _job("backup"))
+    for _ in range(2):
+        _apply(story, _job("backup"), owner="shop-2")
+
+
+def the_other_team_copies_a_job(story: Story) -> None:
+    _apply(story, _job("tidy"), _job("backup"))
+    _apply(story, _job("backup"), owner="crm")
+    _apply(story, _job("tidy", "purge"), _job("backup"))
+
+
 def a_failure_is_repaired_after_an_edit(story: Story) -> None:
     story.cluster.fate = lambda _: (0, True)
     _apply(story, _job("pay", params={"db": "prod"}))

@@ -2,16 +2,27 @@
 
 from __future__ import annotations
 
+import re
+import tomllib
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import groupby
 from random import Random
 
+from peercron.formats.jobspec.jobs_toml import to_toml
 from tests.repairs.cluster import Cluster, cluster_from
 from tests.repairs.manual_slots import DAY, HOUR, MINUTE, text
 from tests.repairs.repositories.commits import GROUPS, NAMES, Author, Commit, definition, without
 from tests.repairs.repositories.model import Job, Model
+from tests.repairs.repositories.notes import (
+    Note,
+    answered_notes,
+    check_handovers,
+    check_rule,
+    printed_notes,
+    staying_jobs,
+)
 
 TODAY = "2027-04-28"
 #: Action -> its weight.
@@ -22,8 +33,11 @@ ACTIONS = {
     "commit_job": 3,
     "commit_pause": 3,
     "commit_calendar": 3,
-    "commit_rename": 2,
-    "commit_copy": 1,
+    "commit_rename": 4,
+    "commit_copy": 3,
+    "commit_owner": 2,
+    "edit_export": 2,
+    "follow_advice": 3,
     "revert": 4,
     "apply_some_files": 3,
     "apply_again": 3,
@@ -35,7 +49,7 @@ ACTIONS = {
     "put_item": 2,
     "follow_report": 7,
 }
-ACTIONS_PER_STORY = 40
+ACTIONS_PER_STORY = 46
 #: An item is a dead letter after so many deliveries.
 DELIVERIES_MAX = 5
 REPAIRS_MAX = 40
@@ -57,8 +71,10 @@ def story_of(seed: int, title: str) -> Iterator[Story]:
 class Story:
     def __init__(self, cluster: Cluster, random: Random) -> None:
         self.cluster, self.model, self.random, self.author = cluster, cluster.model, random, Author(random)
-        #: Owner -> the commits of its repository, oldest first.
+        #: Repository -> its commits, oldest first.
         self.commits: dict[str, list[Commit]] = {owner: [] for owner in NAMES}
+        #: Repository -> the notes of its last `apply`.
+        self.notes: dict[str, list[Note]] = {owner: [] for owner in NAMES}
         self.items: list[str] = []
         drawn = {name for group in random.sample(GROUPS, 2) for name in group}
         self.names = {owner: [name for name in names if name in drawn] for owner, names in NAMES.items()}
@@ -68,7 +84,8 @@ class Story:
         self.cluster.fate = lambda spec: (random.choice([0, 0, MINUTE, 3 * HOUR, 11 * HOUR]), random.random() < share)
         for owner, names in self.names.items():
             jobs = {name: self.author.job(name) for name in names if name not in self.model.jobs and self.chance(0.8)}
-            self.push(Commit(owner, jobs, self.days() if owner == "shop" else ()).only(jobs))
+            closed, is_unowned = self.days() if owner == "shop" else (), owner == "shop" and self.chance(0.25)
+            self.push(Commit("" if is_unowned else owner, jobs, closed).only(jobs))
         for action in random.choices([*ACTIONS], [*ACTIONS.values()], k=ACTIONS_PER_STORY):
             getattr(self, action)()
             self.cluster.settle()
@@ -106,25 +123,40 @@ class Story:
         """Commit and apply. If that is refused, the team may insist, or drop the commit."""
         prune = self.chance(0.8)
         if self.apply(commit, prune=prune) or (self.chance(0.5) and self.apply(commit, prune=prune, take_over=True)):
-            self.commits[commit.owner].append(commit)
+            self.commits[commit.repository].append(commit)
 
-    def apply(self, commit: Commit, *, prune: bool = True, take_over: bool = False) -> bool:
-        """Plan and apply a commit. Returns False if the cluster refuses it, as the rules allow."""
-        model, document = self.model, commit.document()
+    def enter(self, *args: str, stdin: str = ""):
+        result = self.cluster.enter(*args, stdin=stdin)
+        self.model.note(f"$ peercron {' '.join(args)} {tomllib.loads(stdin) or ''}\n{result.output}")
+        return result
+
+    def apply(self, commit: Commit, *, prune: bool = True, take_over: bool = False, file: str = "") -> bool:
+        """Plan and apply a commit, whose text may be `file`. Returns False if it is refused, as the rules allow."""
+        model, file, prune = self.model, file or to_toml(commit.document()), prune and bool(commit.owner)
+        document, options = tomllib.loads(file), ["-f", "-", *["--prune"] * prune, *["--take-over"] * take_over]
         query = f"?prune={int(prune)}" + "&take_over=1" * take_over
         status, plan = self.cluster.request("POST", f"plan{query}", document)
         names = model.overwritten(commit)
         if status >= 300:
-            model.check((names and not take_over) or self.is_bad_rename(commit), "a good commit is applied", plan)
-            answer = self.send("POST", f"apply{query}", document, may_be_refused=True)
-            model.check(answer is None, "plan and apply agree", plan)
+            is_bad = self.is_bad_rename(commit) or (prune and self.prunes_upstream(commit))
+            model.check((names and not take_over) or is_bad, "a good commit is applied", plan)
+            model.check(self.enter("apply", *options, stdin=file).exit_code, "plan and apply agree", plan)
             self.did("a rename is refused" if not names else f"a foreign {_kind(names[0])} is refused")
         else:
             model.check(take_over or not names, "no owner overwrites another in silence", names)
-            self.check_plan(commit, {each["job"].partition("/")[2]: each for each in plan["changes"]}, prune=prune)
-            absent = commit.jobs.keys() - model.jobs.keys()
-            model.apply(commit, prune=prune, take_over=take_over)
-            self.send("POST", f"apply{query}", document)
+            absent, staying = commit.jobs.keys() - model.jobs.keys(), staying_jobs(answered_notes(plan))
+            check_handovers(model, commit, staying, take_over=take_over)
+            changes = {each["job"].partition("/")[2]: each for each in plan["changes"]}
+            self.check_plan(commit, changes, staying, prune=prune)
+            planned = self.cluster.enter("plan", *options, stdin=file) if self.chance(0.2) else None
+            model.apply(commit, prune=prune, take_over=take_over, staying=staying)
+            applied = self.enter("apply", *options, stdin=file)
+            model.check(applied.exit_code == 0, "plan and apply agree", applied.output)
+            notes = self.notes[commit.repository] = printed_notes(applied.output)
+            check_rule(model, commit, notes)
+            for others in (answered_notes(plan), printed_notes((planned or applied).output)):
+                model.check(others == notes, "plan, apply and the API give the same notes", others)
+            model.seen["apply without prune"] += not prune
             model.seen["take over"] += bool(names)
             for name in sorted(absent):
                 self.check_past(model.jobs[name])
@@ -136,7 +168,13 @@ class Story:
         busy = [run.job for run in self.model.live.values()]
         return any(job in busy or name in self.model.jobs for name, job in self.model.moves(commit).items())
 
-    def check_plan(self, commit: Commit, changes: dict[str, dict], *, prune: bool) -> None:
+    def prunes_upstream(self, commit: Commit) -> bool:
+        """Return whether a job of another owner follows one that --prune deletes."""
+        pruned, jobs = {job.name for job in self.model.pruned(commit)}, self.model.jobs
+        others = [jobs[name] for name in jobs.keys() - pruned]
+        return any(not pruned.isdisjoint(job.table.get("after", ())) for job in others)
+
+    def check_plan(self, commit: Commit, changes: dict[str, dict], staying: set[str], *, prune: bool) -> None:
         model = self.model
         for job in model.pruned(commit) if prune else ():
             live, named = {run.id for run in model.live.values() if run.job is job}, changes[job.name].get("live_runs")
@@ -145,6 +183,7 @@ class Story:
         for name in sorted(commit.jobs.keys() & model.jobs.keys()):
             job, table, change = model.jobs[name], commit.jobs[name], changes[name]
             is_same = (job.owner, job.table, job.pause) == (commit.owner, definition(table), job.pause_after(table))
+            is_same = is_same or name in staying
             model.check(is_same == (change["action"] == "unchanged"), "plan shows each change", change)
             if job.pause == "hand" and not table.get("paused"):
                 model.check("pause" in str(change.get("notes")), "plan notes a pause by hand", change)
@@ -171,7 +210,7 @@ class Story:
     def commit_job(self) -> None:
         """Add a job, or remove one with the steps after it."""
         commit = self.head()
-        missing = [name for name in self.names[commit.owner] if name not in commit.jobs]
+        missing = [name for name in self.names[commit.repository] if name not in commit.jobs]
         missing = [name for name in missing if name != "tidy" or "sweep" not in commit.jobs]
         if missing and self.chance(0.7):
             commit = commit.with_job(self.author.job(self.random.choice(missing)))
@@ -194,19 +233,109 @@ class Story:
         commit = self.commits["shop"][-1]
         if "tidy" in commit.jobs:
             table = commit.jobs["tidy"] | {"name": "sweep", "moved_from": "tidy"}
+            is_forgotten = self.chance(0.4)
+            table = without(table, "moved_from") if is_forgotten else table
             self.push(commit.only(commit.jobs.keys() - {"tidy"}).with_job(table))
+            if is_forgotten and self.chance(0.7):
+                self.wait()
+                self.follow_advice("shop")
         elif "sweep" in commit.jobs:  # the name is free now
             self.push(self.commits["crm"][-1].with_job(self.author.job("tidy")))
 
     def commit_copy(self) -> None:
-        """Hand a job to the other team."""
+        """Hand a job to the other team. The first one may remove it only later."""
         source, target = (self.commits[owner][-1] for owner in self.random.sample([*NAMES], 2))
         if "backup" in source.jobs:
             self.push(target.with_job(source.jobs["backup"]))
-            self.push(source.only(source.jobs.keys() - {"backup"}))
+            if self.chance(0.6):
+                self.push(source)
+                if self.chance(0.2):
+                    self.follow_advice(source.repository)
+            if self.chance(0.7):
+                self.push(source.only(source.jobs.keys() - {"backup"}))
+
+    def commit_owner(self) -> None:
+        """Rename the owner. The same commit may remove a job, and the next one may revert it."""
+        before = self.head()
+        commit = before._replace(owner=self.author.word(before.repository))
+        if self.chance(0.5):
+            commit = commit.only(commit.jobs.keys() - set(self.some(commit.jobs)))
+        if self.is_recognizable(commit):
+            self.push(commit)
+            if self.chance(0.4) and self.is_recognizable(before):
+                self.push(before)
+
+    def is_recognizable(self, commit: Commit) -> bool:
+        """Return False for files with another owner and none of their jobs. To a cluster, they are other files."""
+        owner = self.commits[commit.repository][-1].owner
+        return commit.owner == owner or any(
+            job.owner == owner for job in self.model.jobs.values() if job.name in commit.jobs
+        )
+
+    def edit_export(self, owner: str = "") -> None:
+        """Export the jobs of an owner, close another day, and apply that."""
+        owner, model = owner or self.head().owner, self.model
+        jobs = {job.name: job.table | {"paused": bool(job.pause)} for job in model.jobs.values() if job.owner == owner}
+        if owner and any("calendar" in table for table in jobs.values()):
+            exported, day = self.enter("job", "export", "--owner", owner).stdout, self.days()[0]
+            closed = tuple(sorted({*model.closed, day}))
+            file = re.sub(r"(?m)^days = .*", f"days = {[*closed]}", exported)
+            self.apply(Commit(owner, jobs, closed, model.owner_of_closed != owner), prune=self.chance(0.5), file=file)
+            model.seen["an exported calendar is edited"] += model.owner_of_closed == owner
+
+    def follow_advice(self, repository: str = "") -> None:
+        """Do what a note of a repository's last `apply` has advised, however long ago that was."""
+        commit = self.commits[repository][-1] if repository else self.head()
+        for note in self.some(self.notes[commit.repository]):
+            self.notes[commit.repository] = []
+            if "to rename that job instead" in note.text:
+                self.rename_late(commit, note)
+            elif "take it back with --take-over" in note.text and self.apply(commit, take_over=True):
+                self.did("advice: take over")
+            elif "in none of these files" in note.text and note.commands[0][:2] == ["job", "rm"]:
+                self.remove(note.commands[0])
+
+    def remove(self, command: list[str]) -> None:
+        """Delete the jobs of a command, if no file has them by now, and no other job follows them."""
+        names, jobs = set(command[2:]), self.model.jobs
+        needed = {name for commits in self.commits.values() for name in commits[-1].jobs}
+        needed |= {name for job in jobs.values() if job.name not in names for name in job.table.get("after", ())}
+        if names <= jobs.keys() - needed:
+            self.enter_advice(command)
+            self.did("advice: job rm")
+
+    def enter_advice(self, command: list[str]) -> None:
+        for name in command[2:]:
+            self.model.delete(self.model.jobs[name])
+        self.model.check(self.enter(*command).exit_code == 0, "an advice works", command)
+
+    def rename_late(self, commit: Commit, note: Note) -> None:
+        model, new, old = self.model, note.subject, re.findall(r'moved_from = "(\w+)"', note.text)[0]
+        job = model.jobs.get(old) or model.deleted.get((commit.owner, old))
+        owners = {each.owner for each in (job, model.jobs.get(new)) if each is not None}
+        if (
+            new not in commit.jobs
+            or new not in model.jobs
+            or old in commit.jobs
+            or job is None
+            or owners != {commit.owner}
+        ):
+            return  # the files or the cluster have moved on
+        if note.commands:
+            self.enter_advice(note.commands[0])
+        else:
+            table = without(commit.jobs[new], "moved_from") | {"name": old}
+            self.apply(commit.only(commit.jobs.keys() - {new}).with_job(table))
+        self.cluster.settle()
+        is_idle = model.jobs.get(old) is job and all(run.job is not job for run in model.live.values())
+        commit = commit.with_job(commit.jobs[new] | {"moved_from": old})
+        if is_idle and not model.overwritten(commit):
+            model.check(self.apply(commit) and model.jobs[new] is job, "an advice works", note)
+            self.commits[commit.repository].append(commit)
+            self.did("advice: moved_from")
 
     def revert(self) -> None:
-        for commit in self.some(self.commits[self.head().owner][-3:-1]):
+        for commit in self.some(filter(self.is_recognizable, self.commits[self.head().repository][-3:-1])):
             self.push(commit)
             self.did("revert")
 
@@ -324,7 +453,7 @@ class Story:
             undone = [text(slot) for slot in model.slots(model.jobs["orders"], first, last) if slot not in job.done]
             model.check(not undone, "a join runs for each slot", f"{job.name} {undone}")
         for item in self.items if "mailer" in model.jobs else ():
-            is_settled = item in model.jobs["mailer"].done or model.deliveries[item] >= DELIVERIES_MAX
+            is_settled = any(item in run.job.done for run in model.ended) or model.deliveries[item] >= DELIVERIES_MAX
             model.check(is_settled, "no item is lost", item)
 
 

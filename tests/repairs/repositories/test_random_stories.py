@@ -1,4 +1,4 @@
-"""A revert undoes a commit, whatever two teams do. `tests.repairs.repositories.model` has the rules."""
+"""A revert undoes a commit, and `apply` hides nothing, whatever two teams do. `model` and `notes` have the rules."""
 
 from __future__ import annotations
 
@@ -12,8 +12,6 @@ from tests.repairs.repositories.mutants import MUTANTS
 from tests.repairs.repositories.story import play
 
 SEEDS, ALL_SEEDS = range(30), range(2_000)
-#: Later seeds that have found a fault, which the first ones do not reach.
-FINDINGS = (111,)
 #: The first seeds must reach all of these.
 SITUATIONS = """
     revert, apply some files, prune, prune a live run, hot fix, a job returns with successes,
@@ -21,12 +19,15 @@ SITUATIONS = """
     a foreign job is refused, a foreign calendar is refused, take over, only the owner changes, a file renames a job,
     moved_from names a job of the other owner, a repair has a new default, a repair has given params,
     a step inherits a default, a waiting slot is excluded, a join runs, a job takes an item, a rename is reverted,
-    follow report: backfill, follow report: retry_run, follow report: retry_flow
+    follow report: backfill, follow report: retry_run, follow report: retry_flow,
+    apply without prune, a job of the owner is named, a job of no owner is named, a job of a former owner is named,
+    a copied job stays, a renamed owner is reverted, an exported calendar is edited,
+    the edit of a foreign calendar is noted, advice: job rm, advice: take over, advice: moved_from
 """
 
 
 def test_the_first_stories_keep_the_rules_and_reach_all_situations() -> None:
-    seen = sum((play(seed) for seed in (*SEEDS, *FINDINGS)), Counter())
+    seen = sum((play(seed) for seed in SEEDS), Counter())
     assert {each.strip() for each in SITUATIONS.split(",")} - seen.keys() == set()
 
 
