@@ -9,10 +9,13 @@ from aiohttp import web
 
 from peercron.core import row_copies, rules
 from peercron.core.commands.jobs import ApplyJobs
+from peercron.core.model.jobs import Job
+from peercron.core.queries.jobs.former_owners import is_from_file
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.visible_node import visible_node
-from peercron.daemon.overview.absent_jobs import absent_jobs, owners_of_files
+from peercron.daemon.overview.absent_jobs import absent_jobs
 from peercron.daemon.overview.handovers import Handovers, earlier_handovers, note_on_revert, note_on_staying
+from peercron.daemon.overview.owner_links import next_links, owners_of_files, owners_until_now
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec
 from peercron.node.cooperative_iteration import filter_cooperatively, list_cooperatively
 
@@ -28,17 +31,23 @@ async def fitted_to_owners(request: web.Request, document: JobsDocument, command
     """Return the file without the jobs that stay with another owner. The command must be authorized."""
     state, owners, allowed = visible_node(request).state, owners_of_files(document), command.prune_namespaces
     namespaces = None if allowed is None else set(allowed)
-    jobs = await filter_cooperatively(
-        lambda job: namespaces is None or job.definition.namespace in namespaces, state.jobs.values()
-    )
+
+    def may_have_file(job: Job) -> bool:
+        is_allowed = namespaces is None or job.definition.namespace in namespaces
+        return is_allowed and (bool(job.definition.owner) or is_from_file(state, job))
+
+    jobs = await filter_cooperatively(may_have_file, state.jobs.values())
+    found = Handovers({}, {})
     if command.is_file and not command.take_over:
         found = await earlier_handovers(state, jobs, document.specs, owners, request.app[CLOCK].wall_ms())
-        if found.staying or found.reverted:
-            specs = await list_cooperatively(_noted(spec, found) for spec in document.specs)
-            document, command = replace(document, specs=tuple(specs)), _without_jobs(command, found.staying)
-    absent = await absent_jobs(state, jobs, document, owners, command)
+    before = await owners_until_now(state, jobs, document, owners, found.staying)
+    if found.staying or found.reverted:
+        specs = await list_cooperatively(_noted(spec, found) for spec in document.specs)
+        document, command = replace(document, specs=tuple(specs)), _without_jobs(command, found.staying)
+    absent = await absent_jobs(state, jobs, document, command, owners=owners, before=before)
     if command.is_file and state.level in rules.FILE_LINKS:
-        command = row_copies.replace(command, linked_owners=absent.linked_owners, released=absent.released)
+        links = await next_links(jobs, document, owners, before)
+        command = row_copies.replace(command, linked_owners=links, released=absent.released)
     return FittedFile(document, command, absent.notes)
 
 

@@ -406,7 +406,7 @@ def _notes_on_workers(state: ClusterState, definition: Definition) -> Iterator[s
     if empty:
         waits = ", so runs wait" if len(empty) == len(definition.workers) else ""
         others = f"the groups are {first_names(known)}; " if (known := sorted(worker_index(state).groups)) else ""
-        is_open = sight_of(state).is_whole and not state.tokens
+        is_open = not sight_of(state).state.tokens
         first = ", after a first one from `peercron token create NAME --scope admin`"
         remark = first if is_open else whom_to_ask(state, definition.key)
         yield (

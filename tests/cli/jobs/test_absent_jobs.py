@@ -200,15 +200,17 @@ def test_a_copied_job_stays_with_its_new_repository(
     monkeypatch.setattr(commands, "JOBS_PER_PART", 1 if in_parts else 250)
     apply(shell, file(OPS, "backup", *of_ops), "--prune")
     first = uid(shell, "backup")
+    apply(shell, file(DB, *of_db), "--prune")
     apply(shell, file(DB, "backup", *of_db), "--prune")
     for unrelated in ([], ["extra"]):
         assert "backup: it stays with the owner db.git" in apply(
             shell, file(OPS, "backup", *of_ops, *unrelated), "--prune"
         )
-    assert "runs on with the owner db.git" in apply(shell, file(OPS, *of_ops, "extra", "more"), "--prune")
+    notes = apply(shell, file(OPS, *of_ops, "extra", "more"), "--prune")
+    assert ("job backup " in notes, DB in notes, "vacuum" in notes) == (True, True, False)
     assert (owners(shell)["backup"], uid(shell, "backup")) == (DB, first)
-    assert apply(shell, file(OPS, *of_ops, "extra", "more"), "--prune") == ""
     assert apply(shell, file(DB, "backup", *of_db), "--prune") == ""
+    assert apply(shell, file(OPS, *of_ops, "extra", "more"), "--prune") == ""
 
     apply(shell, file(OPS, "backup", *of_ops, "extra", "more"), "--prune")  # it moves back in the same way
     apply(shell, file(DB, "backup", *of_db), "--prune")
@@ -234,6 +236,15 @@ def test_a_renamed_owner_can_be_reverted(shell: Shell, before: str, prune: tuple
         apply(shell, file(owner, "bills", "sales"), *prune * bool(owner))
         assert owners(shell) == {"bills": owner, "sales": owner}
         assert apply(shell, file(owner, "bills", "sales"), *prune * bool(owner)) == ""
+
+
+def test_the_revert_of_a_commit_with_another_owner_and_other_jobs_loses_no_job_in_silence(shell: Shell) -> None:
+    apply(shell, file(OPS, "bills", "sales"), "--prune")
+    apply(shell, file("new", "sales", "stock"), "--prune")
+    notes = apply(shell, file(OPS, "bills", "sales"), "--prune")
+    assert ("take it back with --take-over" in notes, "job rm stock" in notes) == (True, True)
+    for _ in range(2):
+        assert "job rm sales stock" in apply(shell, file(OPS, "bills"), "--prune")
 
 
 def test_a_job_moves_freely_between_files_that_are_applied_together(shell: Shell, tmp_path: Path) -> None:

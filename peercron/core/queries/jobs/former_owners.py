@@ -16,3 +16,11 @@ def former_owners(state: ClusterState, job: Job) -> set[str]:
     revisions = state.revisions.get(job.uid, ())
     owners = {each.definition.owner for each in revisions if each.definition.owner or each.is_applied}
     return owners - {job.definition.owner, *job.released_by}
+
+
+def owned_since(state: ClusterState, job: Job) -> int:
+    """Return the index at which the job first had its present owner, as far as its revisions are kept."""
+    owner = job.definition.owner
+    return next(
+        (each.index for each in state.revisions.get(job.uid, ()) if each.definition.owner == owner), job.revision
+    )
