@@ -27,6 +27,8 @@ ANY_STEP: Final = "*"
 ANY_RESULT: Final = "PEERCRON_ANY_RESULT"
 #: The owner of the jobs of an imported crontab begins with this.
 CRONTAB_OWNER: Final = "crontab:"
+#: The owner of the jobs that a Python module declares begins with this.
+IMPORT_OWNER: Final = "import:"
 
 
 def is_valid_name(name: str) -> bool:

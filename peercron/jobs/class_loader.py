@@ -13,6 +13,7 @@ from types import ModuleType
 from typing import Any
 
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_MAX
+from peercron.core.names import IMPORT_OWNER
 from peercron.errors import ConfigError, Problem
 from peercron.jobs import registry
 from peercron.jobs.class_keys import job_keys as job_keys
@@ -106,7 +107,7 @@ def document_of(
             table = {"name": str(name_of(kind)), "namespace": namespace, "class": registry.target_of(kind)}
             tables.append(table | {"refused": reason})
     further = {key: value for key, value in (("failed", failed), ("parameters", parameters)) if value}
-    return {"version": 1, "owner": f"import:{name}", "jobs": tables} | further
+    return {"version": 1, "owner": f"{IMPORT_OWNER}{name}", "jobs": tables} | further
 
 
 def parameters_of(kind: type[Job]) -> list[str]:

@@ -22,6 +22,7 @@ from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.task_kinds import ClassTask
+from peercron.core.names import IMPORT_OWNER
 from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, ProposalError, Refused
 from peercron.execution.interfaces import Executor, ImportedModule
@@ -167,7 +168,7 @@ class JobImports:
             try:
                 await self._cluster.read_barrier(PROPOSAL_S)
                 if moved := (await self._rivals(found)).moved:
-                    command = handover_command(self._cluster.state, moved, f"import:{found.module}")
+                    command = handover_command(self._cluster.state, moved, f"{IMPORT_OWNER}{found.module}")
                     await self._cluster.propose(command, PROPOSAL_S)
                     log.info("jobs_moved", extra={"module_name": found.module, "changed": len(moved)})
             except ProposalError as error:
@@ -188,7 +189,7 @@ class JobImports:
             await self._apply_jobs(jobs)
         except (ConfigError, ProposalError) as error:
             reason = "; ".join(str(error).splitlines())
-            log.error("import_refused", extra={"owner": f"import:{found.module}", "reason": reason})  # noqa: TRY400
+            log.error("import_refused", extra={"owner": f"{IMPORT_OWNER}{found.module}", "reason": reason})  # noqa: TRY400
             return ModuleResult(found.module, len(found.document["jobs"]), reason)
         for module, reason in jobs.failed.items():
             log.error("import_failed", extra={"module_name": module, "reason": reason})
@@ -208,13 +209,13 @@ class JobImports:
 
     def _owned_targets(self, module: str) -> Iterator[tuple[str, str]]:
         for job in self._cluster.state.jobs.values():
-            if job.definition.owner == f"import:{module}" and isinstance(job.definition.task, ClassTask):
+            if job.definition.owner == f"{IMPORT_OWNER}{module}" and isinstance(job.definition.task, ClassTask):
                 yield job.key, job.definition.task.target
 
     async def _apply_jobs(self, jobs: ModuleJobs) -> None:
         """Apply the jobs. Those that the cluster refuses are left out, and added to `jobs.refusals`."""
         refusals: dict[str, str] = {}
-        siblings = {f"import:{module}" for module in self._imported}
+        siblings = {f"{IMPORT_OWNER}{module}" for module in self._imported}
 
         def wanted(state: ClusterState) -> ApplyJobs | None:
             limits = jobs.defaults_per_node

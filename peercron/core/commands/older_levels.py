@@ -29,7 +29,7 @@ def definition_for_level(definition: Definition, level: int) -> Definition:
         definition = replace(definition, task=task)
     trigger = definition.trigger
     if level not in rules.WRAPPING_RANGES and isinstance(trigger, CronTrigger):
-        return _without_wraps(definition, trigger)
+        return without_wraps(definition)
     if level in rules.TRIGGER_ZONES or not isinstance(trigger, EveryTrigger | AtTrigger) or trigger.timezone == "UTC":
         return definition
     return replace(definition, trigger=replace(trigger, timezone="UTC"))
@@ -68,7 +68,10 @@ def without_pause_source(status: JobStatus) -> JobStatus | None:
     return older if older != JobStatus() else None
 
 
-def _without_wraps(definition: Definition, trigger: CronTrigger) -> Definition:
+def without_wraps(definition: Definition) -> Definition:
+    """Return the definition with a list for each range that wraps around."""
+    if not isinstance(trigger := definition.trigger, CronTrigger):
+        return definition
     expressions = tuple(map(unwrapped, trigger.expressions))
     if expressions == trigger.expressions:
         return definition

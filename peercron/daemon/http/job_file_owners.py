@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from aiohttp import web
 
@@ -18,6 +18,9 @@ from peercron.daemon.overview.handovers import Handovers, earlier_handovers, not
 from peercron.daemon.overview.owner_links import next_links, owners_of_files, owners_until_now
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec
 from peercron.node.cooperative_iteration import filter_cooperatively, list_cooperatively
+
+#: One command releases at most this many jobs. The next ones release the others.
+RELEASED_JOBS_MAX: Final = 1_000
 
 
 class FittedFile(NamedTuple):
@@ -47,7 +50,8 @@ async def fitted_to_owners(request: web.Request, document: JobsDocument, command
     absent = await absent_jobs(state, jobs, document, command, owners=owners, before=before)
     if command.is_file and state.level in rules.FILE_LINKS:
         links = await next_links(jobs, document, owners, before)
-        command = row_copies.replace(command, linked_owners=links, released=absent.released)
+        released = (*found.reverted.items(), *absent.released)[:RELEASED_JOBS_MAX]
+        command = row_copies.replace(command, linked_owners=links, released=released)
     return FittedFile(document, command, absent.notes)
 
 

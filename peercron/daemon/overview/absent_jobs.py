@@ -12,7 +12,7 @@ from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import NOUNS, DeclaredChannel, resource_key
 from peercron.core.names import short_name
-from peercron.core.queries.jobs.former_owners import former_owners
+from peercron.core.queries.jobs.former_owners import former_owners, owners_in_turn
 from peercron.core.queries.jobs.owners import own_moves, pruned_owners
 from peercron.core.queries.jobs.resources import all_resources, resources_of
 from peercron.formats.jobspec.parse import JobsDocument
@@ -20,8 +20,8 @@ from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.units import counted
 from peercron.views.sight import sight_of
 
-#: One command releases at most this many jobs. The next ones release the others.
-RELEASED_JOBS_MAX: Final = 1_000
+#: A note names at most this many jobs of another owner.
+LINKED_JOBS_NAMED: Final = 500
 
 
 class Absent(NamedTuple):
@@ -42,50 +42,98 @@ async def absent_jobs(
     """Return what stays without a file. `jobs`: those with an owner or a file. See `owner_links` for the owners."""
     wanted, pruned, ours = {each.key: each for each in command.definitions}, pruned_owners(command), owners | before
     listed = {spec.key for spec in document.specs}.union(old for old, _ in own_moves(state, command, wanted))
-    releasing = {"", *pruned} & owners  # without --prune, some files of an owner may be missing
-    left, given = dict[str, list[str]](), dict[str, list[str]]()
-    released, staying = list[tuple[str, str]](), list(wanted.values())
+    releasing = pruned | ({""} & owners if wanted else set())  # without --prune, some files of an owner may be missing
+    left, given, deleted = dict[str, list[str]](), dict[str, list[str]](), list[Job]()
+    released, staying, with_jobs = list[tuple[str, str]](), list(wanted.values()), set[str]()
     async for job in iterate_cooperatively(jobs):
-        if job.key in listed or (owner := job.definition.owner) in pruned:
+        if job.key in listed:
+            continue
+        if (owner := job.definition.owner) in pruned:
+            deleted.append(job)
             continue
         staying.append(job.definition)
-        formers = former_owners(state, job) & ours
+        with_jobs.add(owner)
+        formers = former_owners(state, job) & ours if job.revision_number > 1 else set()
         released += [(job.key, former) for former in sorted(formers & releasing)]
         if owner in ours or not ours.isdisjoint(job.linked_owners):
             left.setdefault(owner, []).append(job.key)
         elif formers:
             given.setdefault(owner, []).append(job.key)
-    prunable = set() if "" in owners else {document.owner, *document.more_owners} - {""}
-    notes = [_note_on_jobs(left[owner], owner, can_prune=owner in prunable) for owner in sorted(left)]
+    notes = [
+        _note_on_own(left[owner], owner, document, owners) if owner in owners else _note_on_linked(left[owner], owner)
+        for owner in sorted(left)
+    ]
     notes += [_note_on_given(given[owner], owner, is_final=bool(releasing)) for owner in sorted(given)]
-    notes += await _notes_on_resources(state, document, (ours | left.keys()) - {""}, staying)
-    return Absent(notes, tuple(released[:RELEASED_JOBS_MAX]))
+    notes += await _notes_on_deleted(state, deleted, with_jobs - owners, owners)
+    notes += await _notes_on_resources(state, document, owners - {""}, staying)
+    return Absent(notes, tuple(released))
 
 
-def _note_on_jobs(keys: Sequence[str], owner: str, *, can_prune: bool) -> str:
-    names, whose = [short_name(key) for key in sorted(keys)], f"of the owner {owner}" if owner else "without an owner"
+def _note_on_own(keys: Sequence[str], owner: str, document: JobsDocument, owners: Collection[str]) -> str:
+    """Name the jobs that have an owner of the files. --prune is refused for a team of which they have no job."""
+    namespaces = {"default"}.union(spec.definition.namespace for spec in document.specs)
+    can_prune = "" not in owners and owner in (document.owner, *document.more_owners)
+    can_prune = can_prune and all(key.partition("/")[0] in namespaces for key in keys)
+    names = _names(keys)
     command = f"`peercron job rm {shlex.join(names)}`" + " or --prune" * can_prune
-    subject = f"{counted(len(names), 'job') if names[1:] else f'job {names[0]}'} {whose}"
-    if len(names) == 1:
-        return f"{subject} is in none of these files, and stays; if no other file has it, {command} deletes it"
-    return f"{subject} are in none of these files, and stay; if no other file has them, {command} deletes them"
+    subject = f"{counted(len(names), 'job') if names[1:] else f'job {names[0]}'} {_whose(owner)}"
+    fact, them = (
+        ("are in none of these files, and stay", "them")
+        if names[1:]
+        else ("is in none of these files, and stays", "it")
+    )
+    otherwise = "" if owner else "; otherwise give each file its own `owner`"
+    return f"{subject} {fact}; if no other file has {them}, {command} deletes {them}{otherwise}"
+
+
+def _note_on_linked(keys: Sequence[str], owner: str) -> str:
+    """Name the jobs of another owner. They may be another repository's, so there is no command to paste."""
+    names, others = _names(keys), f"{owner} has files of its own" if owner else "another file has them"
+    more = f" and {len(names) - LINKED_JOBS_NAMED:,} more" if len(names) > LINKED_JOBS_NAMED else ""
+    return (
+        f"these files may have had jobs {_whose(owner)}, which stay: {', '.join(names[:LINKED_JOBS_NAMED])}{more}; "
+        f"if {others}, there is nothing to do; otherwise delete them with `job rm`"
+    )
 
 
 def _note_on_given(keys: Sequence[str], owner: str, *, is_final: bool) -> str:
-    names, whose = ", ".join(map(short_name, sorted(keys))), f"with the owner {owner}" if owner else "without an owner"
-    fact = (
-        f"job {names} has left these files, and runs"
-        if len(keys) == 1
-        else f"jobs {names} have left these files, and run"
-    )
+    names, whose = ", ".join(_names(keys)), f"with the owner {owner}" if owner else "without an owner"
+    fact = f"jobs {names} have left these files, and run" if keys[1:] else f"job {names} has left these files, and runs"
     return f"{fact} on {whose}" + ("" if is_final else "; an apply with --prune ends this note")
+
+
+async def _notes_on_deleted(
+    state: ClusterState, deleted: Sequence[Job], with_jobs: Collection[str], owners: Collection[str]
+) -> list[str]:
+    """Warn of the pruned jobs that the owner before the present one may still have in its files."""
+    shared = dict[str, list[str]]()
+    async for job in iterate_cooperatively(deleted):
+        *earlier, owner = owners_in_turn(state, job)
+        if not earlier or (other := earlier[-1]) in ("", *owners):
+            continue
+        if owner in earlier or (other in with_jobs and other in former_owners(state, job)):
+            shared.setdefault(other, []).append(job.key)
+    return [
+        f"--prune deletes {', '.join(_names(keys))}, although the files of the owner {other} may still have "
+        f"{'them' if keys[1:] else 'it'}; to keep the history, first apply those files with --take-over; "
+        "if this is applied already, revert it before that"
+        for other, keys in sorted(shared.items())
+    ]
+
+
+def _names(keys: Sequence[str]) -> list[str]:
+    return [short_name(key) for key in sorted(keys)]
+
+
+def _whose(owner: str) -> str:
+    return f"of the owner {owner}" if owner else "without an owner"
 
 
 async def _notes_on_resources(
     state: ClusterState, document: JobsDocument, owners: Collection[str], staying: Iterable[Definition]
 ) -> list[str]:
     """Return a note for each resource of these owners that is in no file, but still has an effect."""
-    declared = {(type(each), each.name) for each in document.resources}
+    declared = {(type(each), each.name) for each in document.resources} | document.if_missing
     owned = [each for each in all_resources(state) if each.owner in owners and sight_of(state).owns(each)]
     absent, notes = [each for each in owned if (type(each), each.name) not in declared], list[str]()
     used = {each async for job in iterate_cooperatively(staying if absent else ()) for each in resources_of(job)}

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.queries.jobs.deleted_jobs import returning_job
-from peercron.core.queries.jobs.former_owners import former_owners
+from peercron.core.queries.jobs.former_owners import former_owners, owned_since
 from peercron.core.queries.jobs.owners import changes_more_than_owner
 from peercron.formats.jobspec.parse import JobSpec
 from peercron.node.cooperative_iteration import iterate_cooperatively
@@ -22,7 +22,7 @@ class Handovers(NamedTuple):
     """The jobs of a file that have gone from its owner to another one. Both tables have that other owner, by key."""
 
     staying: dict[str, str]
-    #: The file has exactly the jobs of the other owner. So it is the revert of a commit that renamed its owner.
+    #: The file has exactly the jobs of the other owner, which took them at once. That is the revert of a rename.
     reverted: dict[str, str]
 
 
@@ -30,7 +30,7 @@ async def earlier_handovers(
     state: ClusterState, jobs: Sequence[Job], specs: Sequence[JobSpec], owners: Collection[str], now_ms: int
 ) -> Handovers:
     """Return the jobs that the file would take back. `jobs`: all that its sender may define. `owners`: the file's."""
-    claims = dict[tuple[str, str], set[str]]()
+    claims, handed_at = dict[tuple[str, str], set[str]](), dict[tuple[str, str], set[int]]()
     async for spec in iterate_cooperatively(specs):
         job, owner = state.jobs.get(state.job_uids.get(spec.key, "")), spec.definition.owner
         if job is None or (holder := job.definition.owner) == "" or holder in owners:
@@ -38,6 +38,7 @@ async def earlier_handovers(
         is_equal = not changes_more_than_owner(job, spec.definition, spec.paused, spec.status, now_ms)
         if is_equal and owner in former_owners(state, job):  # `apply` refuses a file that changes more
             claims.setdefault((owner, holder), set()).add(spec.key)
+            handed_at.setdefault((owner, holder), set()).add(owned_since(state, job))
     given, present, listed = Handovers({}, {}), dict[str, set[str]](), dict[str, set[str]]()
     async for job in iterate_cooperatively(jobs if claims else ()):
         present.setdefault(job.definition.owner, set()).add(job.key)
@@ -45,7 +46,7 @@ async def earlier_handovers(
         if not _returns(state, spec.definition, now_ms):
             listed.setdefault(spec.definition.owner, set()).add(spec.key)
     for (owner, holder), keys in claims.items():
-        is_revert = present.get(holder) == listed[owner] and not (owner and owner in present)
+        is_revert = present.get(holder) == listed[owner] and len(handed_at[owner, holder]) == 1
         (given.reverted if is_revert else given.staying).update(dict.fromkeys(keys, holder))
     return given
 
@@ -57,9 +58,12 @@ def _returns(state: ClusterState, definition: Definition, now_ms: int) -> bool:
 def note_on_staying(owner: str) -> str:
     return (
         f"it stays with the owner {owner}, whose files have taken it from these; "
-        "remove it here, or take it back with --take-over"
+        "remove it here, or take it back with --take-over, as after a rename of the owner"
     )
 
 
 def note_on_revert(owner: str) -> str:
-    return f"it comes back from the owner {owner}, as after a rename; if that owner's files have it too, keep it in one"
+    return (
+        f"it comes back from the owner {owner}, as in the revert of a rename; "
+        f"if {owner} is another repository, apply that again, and then remove the job here"
+    )

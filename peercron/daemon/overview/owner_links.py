@@ -12,10 +12,12 @@ from collections.abc import Collection, Sequence
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LINKED_OWNERS_MAX, PRUNED_OWNERS_MAX
 from peercron.core.model.jobs import Job
+from peercron.core.names import CRONTAB_OWNER, IMPORT_OWNER
+from peercron.core.queries.jobs.application_jobs import is_application_job
 from peercron.core.queries.jobs.former_owners import owned_since
 from peercron.daemon.overview.rename_preview import without_names
 from peercron.formats.jobspec.parse import JobsDocument
-from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 
 #: Pairs of (owner, the `Job.linked_owners` of its jobs).
 Links = tuple[tuple[str, tuple[str, ...]], ...]
@@ -26,6 +28,11 @@ def owners_of_files(document: JobsDocument) -> set[str]:
     return owners | {document.owner} if document.owner or not owners else owners
 
 
+def can_be_linked(job: Job) -> bool:
+    """Return False for a job of Python code or of a crontab. Its owner is no former name of any files."""
+    return not (is_application_job(job) or job.definition.owner.startswith((IMPORT_OWNER, CRONTAB_OWNER)))
+
+
 async def owners_until_now(
     state: ClusterState, jobs: Sequence[Job], document: JobsDocument, owners: set[str], staying: Collection[str]
 ) -> set[str]:
@@ -33,6 +40,7 @@ async def owners_until_now(
 
     `jobs`: those that have an owner or a file. `staying`: the keys of the files' jobs that stay with another owner.
     """
+    jobs = await filter_cooperatively(can_be_linked, jobs)
     listed, oldest, stays_since = {spec.key for spec in document.specs}, dict[str, int](), dict[str, int]()
     found, present = set[str](), set[str]()
     async for job in iterate_cooperatively(jobs):
@@ -48,7 +56,9 @@ async def owners_until_now(
     # A commit may rename both a job and its owner. With `moved_from`, that has a note of its own.
     new = (spec for spec in document.specs if spec.definition.owner not in present and not spec.moved_from)
     alike = {without_names(spec.definition) async for spec in iterate_cooperatively(new if jobs else ())}
-    async for job in iterate_cooperatively(jobs if alike else ()):
+    tasks = {each.task async for each in iterate_cooperatively(alike)}
+    candidates = await filter_cooperatively(lambda job: job.definition.task in tasks, jobs if alike else ())
+    async for job in iterate_cooperatively(candidates):
         if job.key not in listed and without_names(job.definition) in alike:
             found.add(job.definition.owner)
     return found - owners
@@ -58,9 +68,11 @@ async def next_links(jobs: Sequence[Job], document: JobsDocument, owners: set[st
     """Return the links that change. `before`: the result of `owners_until_now`."""
     in_order = sorted(owners)
     together = in_order[: LINKED_OWNERS_MAX + 1] if document.more_owners else []
-    links = {owner: [each for each in together if each != owner] for owner in in_order}
+    is_whole = bool(together) or len(owners) == 1  # otherwise it is an export, and not the file of any owner
+    whole = in_order if is_whole else filter(None, [document.owner])
+    links = {owner: [each for each in together if each != owner] for owner in whole}
     async for job in iterate_cooperatively(jobs if before else ()):
         owner, linked = job.definition.owner, job.linked_owners
-        if owner not in links and (owner in before or not before.isdisjoint(linked)):
+        if owner not in links and owner not in owners and (owner in before or not before.isdisjoint(linked)):
             links[owner] = list(dict.fromkeys([*in_order[:LINKED_OWNERS_MAX], *linked]))
     return tuple([(owner, tuple(each[:LINKED_OWNERS_MAX])) for owner, each in links.items()][: 2 * PRUNED_OWNERS_MAX])

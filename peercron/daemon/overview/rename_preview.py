@@ -63,7 +63,7 @@ def probable_renames(
         name, old = short_name(found.key), found.definition
         line = f'moved_from = "{found.key.removeprefix(definition.namespace + "/")}"'
         fate = "is deleted with its history" if old.owner in pruned else "stays, and both run"
-        late = late_move(key, found.key, is_pruned=old.owner in pruned)
+        late = _late_move(key, is_pruned=old.owner in pruned)
         if key not in formerly:
             yield Rename(key, f"equals job {name}, which {fate}; to rename that job instead, add {line}; {late}")
         elif (old.owner, old.task) == (definition.owner, definition.task):
@@ -74,11 +74,10 @@ def probable_renames(
             yield Rename(key, f"job {name} had this name before, and {fate}; {cure}")
 
 
-def late_move(key: str, former_key: str, *, is_pruned: bool) -> str:
+def _late_move(key: str, *, is_pruned: bool) -> str:
     """Say what must come before a `moved_from`, if the file without it was applied."""
-    if is_pruned:
-        return f"once this is applied, first apply the job as {short_name(former_key)} again, with --prune"
-    return f"once this is applied, `peercron job rm {shlex.quote(short_name(key))}` must come first"
+    deletion = "with --prune" if is_pruned else f"and enter `peercron job rm {shlex.quote(short_name(key))}`"
+    return f"if you have applied the new name already, first revert this change, {deletion}"
 
 
 def without_names(definition: Definition) -> Definition:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -16,7 +17,6 @@ from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.file_pauses import is_paused_by_hand, present_pause
 from peercron.core.queries.jobs.statuses import pause_after
 from peercron.core.queries.runs.lookups import live_runs
-from peercron.daemon.overview.rename_preview import late_move
 from peercron.formats.api.jobs_toml import Change
 from peercron.formats.jobspec.parse import JobSpec
 from peercron.formats.jobspec.render import render_job
@@ -71,7 +71,8 @@ def notes_on_file_job(
             owner = state.jobs[state.job_uids[key]].definition.owner
             whose = f"belongs to the owner {owner}" if owner else "has no owner"
             cure = f"to move it, first apply the job as {short_name(key)}, with only its owner changed"
-            cure = "remove the key" if job is not None else f"{cure}; {late_move(spec.key, key, is_pruned=False)}"
+            late = f"and delete a new job with `peercron job rm {shlex.quote(short_name(spec.key))}`"
+            cure = "remove the key" if job is not None else f"{cure}, {late}"
             yield f"moved_from: job {short_name(key)} {whose}, and is not moved; {cure}"
 
 

@@ -83,20 +83,22 @@ def test_a_job_is_named_after_a_hot_fix(shell: Shell) -> None:
 
 @pytest.mark.parametrize("owner", ["", OPS])
 def test_a_rename_without_moved_from_can_be_mended_later(shell: Shell, owner: str) -> None:
-    apply(shell, file(owner, "bills"))
+    step = '[[jobs]]\nname = "next"\nshell = "true"\noverlap = "allow"\nafter = ["{}"]\n'.format
+    apply(shell, before := file(owner, step("bills"), "bills"))
     first = uid(shell, "bills")
-    notes = apply(shell, file(owner, job("invoices", "bills")))
-    assert "both run" in notes
+    notes = apply(shell, after := file(owner, step("invoices"), job("invoices", "bills")))
+    assert ("both run" in notes, "revert this change" in notes) == (True, True)
+    apply(shell, before)
     follow(shell, notes)
-    assert apply(shell, file(owner, job("invoices", "bills", re.findall('moved_from = "[^"]+"', notes)[0]))) == ""
-    assert shell.node.state.job_uids == {"default/invoices": first}
+    assert apply(shell, after + re.findall('moved_from = "[^"]+"', notes)[0]) == ""
+    assert (owners(shell).keys(), uid(shell, "invoices")) == ({"next", "invoices"}, first)
 
 
 def test_a_pruning_rename_without_moved_from_can_be_mended_later(shell: Shell) -> None:
     renamed = job("invoices", "bills", 'moved_from = "bills"\n')
     apply(shell, file(OPS, "bills"))
     first = uid(shell, "bills")
-    assert "first apply the job as bills again" in apply(shell, file(OPS, job("invoices", "bills")), "--prune")
+    assert "revert this change" in apply(shell, file(OPS, job("invoices", "bills")), "--prune")
     assert "first apply the job as bills again" in apply(shell, file(OPS, renamed), "--prune")
     assert "moved_from" not in apply(shell, file(OPS, "bills"), "--prune")
     assert apply(shell, file(OPS, renamed), "--prune") == ""
@@ -129,17 +131,16 @@ def test_a_swap_of_names_works_as_its_refusal_says(shell: Shell) -> None:
 def test_a_job_that_a_new_owner_leaves_behind_is_named(shell: Shell, before: str, prune: tuple[str, ...]) -> None:
     apply(shell, file(before, "bills", "sales"))
     for text in (file("new", "sales"), file("new", "sales"), file("new", "other"), file("newer", "other")):
-        notes = [each for each in apply(shell, text, *prune).splitlines() if "job rm bills" in each]
-        assert "--prune" not in notes[0]
-    follow(shell, notes[0])
-    assert "bills" not in owners(shell)
+        assert "stay: bills;" in apply(shell, text, *prune)
+    shell.ok("job", "rm", "bills")
+    assert "bills" not in apply(shell, text, *prune)
 
 
 @both_ways
 def test_the_only_job_of_a_file_is_named_if_it_and_its_owner_are_renamed(shell: Shell, prune: tuple[str, ...]) -> None:
     apply(shell, file(OPS, "bills"))
     for _ in range(2):
-        assert "job rm bills" in apply(shell, file("new", job("invoices", "bills")), *prune)
+        assert "stay: bills;" in apply(shell, file("new", job("invoices", "bills")), *prune)
 
 
 @both_ways
@@ -154,7 +155,7 @@ def test_the_last_file_of_an_owner_is_missed_in_its_folder(
     (folder / "b.toml").unlink()
     if rest:
         (folder / "b.toml").write_text(rest)
-    assert ("job rm b`" in apply(shell, "", *prune, path=str(folder))) == ("b" in owners(shell))
+    assert bool(re.search("job rm b`|stay: b;", apply(shell, "", *prune, path=str(folder)))) == ("b" in owners(shell))
 
 
 def test_an_export_of_two_owners_does_not_join_them(shell: Shell) -> None:
@@ -184,7 +185,7 @@ def test_a_removed_resource_is_named_while_it_is_in_use(shell: Shell, table: str
 def test_at_level_6_the_notes_come_without_links(shell: Shell) -> None:
     shell.node.state.level = 6
     apply(shell, file(OPS, "backup", "tidy"))
-    assert "job rm tidy" in apply(shell, file(DB, "backup"))
+    assert "stay: tidy;" in apply(shell, file(DB, "backup"))
     assert "it stays with the owner db.git" in apply(shell, file(OPS, "backup", "tidy"), "--prune")
     apply(shell, file(OPS, "tidy"), "--prune")
     assert owners(shell) == {"backup": DB, "tidy": OPS}
@@ -207,7 +208,7 @@ def test_a_copied_job_stays_with_its_new_repository(
             shell, file(OPS, "backup", *of_ops, *unrelated), "--prune"
         )
     notes = apply(shell, file(OPS, *of_ops, "extra", "more"), "--prune")
-    assert ("job backup " in notes, DB in notes, "vacuum" in notes) == (True, True, False)
+    assert ("backup" in notes, DB in notes, "vacuum" in notes) == (True, True, False)
     assert (owners(shell)["backup"], uid(shell, "backup")) == (DB, first)
     assert apply(shell, file(DB, "backup", *of_db), "--prune") == ""
     assert apply(shell, file(OPS, *of_ops, "extra", "more"), "--prune") == ""
@@ -242,9 +243,9 @@ def test_the_revert_of_a_commit_with_another_owner_and_other_jobs_loses_no_job_i
     apply(shell, file(OPS, "bills", "sales"), "--prune")
     apply(shell, file("new", "sales", "stock"), "--prune")
     notes = apply(shell, file(OPS, "bills", "sales"), "--prune")
-    assert ("take it back with --take-over" in notes, "job rm stock" in notes) == (True, True)
+    assert ("take it back with --take-over" in notes, "stay: stock;" in notes) == (True, True)
     for _ in range(2):
-        assert "job rm sales stock" in apply(shell, file(OPS, "bills"), "--prune")
+        assert "stay: sales, stock;" in apply(shell, file(OPS, "bills"), "--prune")
 
 
 def test_a_job_moves_freely_between_files_that_are_applied_together(shell: Shell, tmp_path: Path) -> None:
@@ -253,3 +254,80 @@ def test_a_job_moves_freely_between_files_that_are_applied_together(shell: Shell
             (tmp_path / f"{name}.toml").write_text(file(name, name, *["backup"] * (name == holder)))
         assert apply(shell, "", "-f", str(tmp_path / "b.toml"), path=str(tmp_path / "a.toml")) == ""
         assert owners(shell)["backup"] == holder
+
+
+def test_a_move_offers_no_command_that_deletes_the_jobs_of_the_other_repository(shell: Shell) -> None:
+    pool, tidy = "[pools.db]\nsize = 1\n", job("tidy", more='pool = "db"\n')
+    apply(shell, file(OPS, pool, "backup", tidy), "--prune")
+    texts = (file(DB, "backup", "vacuum"), file(OPS, pool, "backup", tidy), file(OPS, pool, tidy))
+    for notes in [apply(shell, text, "--prune") for text in texts]:
+        assert "`peercron" not in notes
+        assert "there is nothing to do" in notes
+
+
+@pytest.mark.parametrize("owner", ["import:shop", "crontab://root@web-1/"])
+def test_the_other_jobs_of_code_or_of_a_crontab_are_not_named(shell: Shell, owner: str) -> None:
+    apply(shell, file(owner, "backup", "tidy"))
+    assert apply(shell, file(DB, "backup")) == ""
+
+
+def test_jobs_that_were_copied_one_by_one_stay(shell: Shell) -> None:
+    for text in (file(OPS, "a", "b"), file(DB, "a"), file(DB, "a", "b"), file(OPS, "a", "b"), file(OPS)):
+        apply(shell, text, "--prune")
+    assert owners(shell) == {"a": DB, "b": DB}
+
+
+@pytest.mark.parametrize(
+    ("commits", "other"),
+    [([(OPS, "a"), (DB, "a"), (OPS, "a"), (OPS,)], DB), ([(OPS, "a", "b"), (DB, "a"), (DB,)], OPS)],
+    ids=["a copy of all jobs looks like a rename", "a copy is reverted"],
+)
+def test_a_prune_warns_of_a_job_that_other_files_may_have(shell: Shell, commits: list[tuple], other: str) -> None:
+    for commit in commits:
+        first = shell.node.state.job_uids.get("default/a")
+        notes = apply(shell, file(*commit), "--prune")
+    assert f"the files of the owner {other} may still have it" in notes
+    apply(shell, file(*commits[-2]), "--prune")
+    apply(shell, file(other, "a"), "--take-over")
+    assert "may still have it" not in apply(shell, file(*commits[-1]), "--prune")
+    assert uid(shell, "a") == first
+
+
+def test_a_prune_after_a_renamed_owner_warns_of_nothing(shell: Shell) -> None:
+    apply(shell, file(OPS, "a", "b"))
+    apply(shell, file("new", "a", "b"))
+    assert apply(shell, file("new", "a"), "--prune") == ""
+
+
+def test_a_rename_of_the_owner_is_reverted_beside_a_job_that_has_left(shell: Shell) -> None:
+    for text in (file(OPS, "a", "b", "old"), file("new", "a", "b"), file(OPS, "a", "b")):
+        apply(shell, text)
+    assert set(owners(shell).values()) == {OPS}
+    assert "stay: b, old;" in apply(shell, file("new", "a"))
+    assert owners(shell)["a"] == "new"
+
+
+def test_an_export_ends_no_note_and_gets_none_on_what_it_has(shell: Shell) -> None:
+    apply(shell, file(OPS, "[pools.db]\nsize = 1\n", job("a", more='pool = "db"\n'), "b"))
+    apply(shell, file("new", job("a", more='pool = "db"\n')))
+    for options in ((), ("--namespace", "default")):
+        assert apply(shell, shell.ok("job", "export", *options)) == ""
+    assert "stay: b;" in apply(shell, file("new", job("a", more='pool = "db"\n')))
+
+
+def test_a_file_with_only_a_pool_gives_no_job_up(shell: Shell) -> None:
+    for text in (file("", "a", "b"), file(DB, "a"), "[pools.db]\nsize = 1\n", file("", "a", "b")):
+        apply(shell, text)
+    assert owners(shell)["a"] == DB
+
+
+def test_no_prune_is_offered_for_a_team_that_the_file_lacks(shell: Shell) -> None:
+    apply(shell, file(OPS, "[namespaces.shop]\n", job("a", more='namespace = "shop"\n')))
+    assert "--prune" not in apply(shell, file(OPS, "[namespaces.shop]\n"))
+
+
+def test_the_owner_of_a_schedule_that_level_6_has_stored_as_a_list_can_be_renamed(shell: Shell) -> None:
+    night = job("a").replace("0 1 ", "0 22-6 ")
+    for shell.node.state.level, owner in ((6, OPS), (7, "new")):
+        apply(shell, file(owner, night))
+    assert owners(shell) == {"a": "new"}

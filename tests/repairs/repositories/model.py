@@ -29,6 +29,8 @@ class Job:
     #: "file", "hand", or "" if the job is not paused.
     pause: str = ""
     deleted_at: int = 0
+    #: The number of the `apply` that has given it its owner.
+    handover: int = 0
     #: The owners that have lost it, and have not applied all their files without it since.
     former_owners: set[str] = field(default_factory=set)
     #: The slots that have succeeded. For the consumer of a queue: its items.
@@ -78,6 +80,7 @@ class Model(Judge):
         self.deleted: dict[tuple[str, str], Job] = {}
         #: Repository -> the jobs that its files have had, each with whether they have lost it.
         self.had: dict[str, dict[Job, bool]] = {repository: {} for repository in NAMES}
+        self.applies = 0
         self.closed: tuple[str, ...] = ()
         self.owner_of_closed = ""
         self.live: dict[str, Run] = {}
@@ -121,8 +124,9 @@ class Model(Judge):
     def apply(self, commit: Commit, *, prune: bool, take_over: bool, staying: set[str]) -> None:
         """`staying`: the jobs of the commit that stay with another owner."""
         taken = {name: table for name, table in commit.jobs.items() if name not in staying}
+        self.applies += 1
         self._apply_calendar(commit._replace(jobs=taken), take_over=take_over)
-        for job in self.jobs.values() if prune or not commit.owner else ():
+        for job in self.jobs.values() if prune or (taken and not commit.owner) else ():
             job.former_owners -= set() if job.name in commit.jobs else {commit.owner}
         for job in self.pruned(commit) if prune else ():
             self.delete(job)
@@ -135,7 +139,10 @@ class Model(Judge):
             self.seen["moved_from names a job of the other owner"] += table.get("moved_from") in self.jobs
             self.seen["a pause ends with its key"] += job.pause == "file" and "paused" not in table
             self.seen["a pause by hand meets paused = false"] += job.pause == "hand" and table.get("paused") is False
-            job.former_owners = (job.former_owners | {job.owner}) - {commit.owner}
+            if job.owner != commit.owner:
+                is_revert = commit.owner in job.former_owners and job.owner and not take_over
+                job.former_owners = (job.former_owners | (set() if is_revert else {job.owner})) - {commit.owner}
+                job.handover = self.applies
             job.owner, job.pause = commit.owner, job.pause_after(table)
             job.revise(definition(table))
 
@@ -150,6 +157,8 @@ class Model(Judge):
 
     def delete(self, job: Job) -> None:
         self.deleted[job.owner, job.name], job.deleted_at = self.jobs.pop(job.name), self.now
+        for had in self.had.values():
+            had.pop(job, None)
 
     def can_return(self, owner: str, name: str) -> bool:
         return (job := self.deleted.get((owner, name))) is not None and self.now - job.deleted_at <= RETURN_WITHIN

@@ -54,8 +54,8 @@ def check_handovers(model: Model, commit: Commit, staying: set[str], *, take_ove
         is_claim = commit.owner in job.former_owners and job.owner not in ("", commit.owner) and not take_over
         theirs = {each.name for each in model.jobs.values() if each.owner == job.owner}
         listed = {each for each in commit.jobs if each in model.jobs or not model.can_return(commit.owner, each)}
-        has_jobs = bool(commit.owner) and any(each.owner == commit.owner for each in model.jobs.values())
-        looks_like_revert = theirs == listed and not has_jobs
+        handovers = {model.jobs[each].handover for each in theirs if commit.owner in model.jobs[each].former_owners}
+        looks_like_revert = theirs == listed and len(handovers) == 1
         if is_claim and not looks_like_revert:
             model.check(name in staying, "a copied job stays with its new owner", name)
             model.seen["a copied job stays"] += job.repository != commit.repository
@@ -80,6 +80,9 @@ def check_rule(model: Model, commit: Commit, notes: list[Note]) -> None:
         model.check(has_note("calendar closed", "days"), "an effect, or a note", "closed")
         model.seen["the edit of a foreign calendar is noted"] += 1
     had = model.had[commit.repository]
+    for words in [words for note in notes if not note.subject for words in note.commands if words[:2] == ["job", "rm"]]:
+        foreign = [name for name in words[2:] if model.jobs[name].owner != commit.owner]
+        model.check(not foreign, "no command deletes the jobs of another owner", words)
     named = {word for note in notes if not note.subject for word in re.findall(r"\w+", note.text)}
     for job in [job for job in had if job.name not in commit.jobs and model.jobs.get(job.name) is job]:
         if job.repository != commit.repository and had[job]:

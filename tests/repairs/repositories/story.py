@@ -294,6 +294,8 @@ class Story:
                 self.did("advice: take over")
             elif "in none of these files" in note.text and note.commands[0][:2] == ["job", "rm"]:
                 self.remove(note.commands[0])
+            elif found := re.search("which stay: ([^;]+);", note.text):
+                self.remove(["job", "rm", *found[1].split(", ")])
 
     def remove(self, command: list[str]) -> None:
         """Delete the jobs of a command, if no file has them by now, and no other job follows them."""

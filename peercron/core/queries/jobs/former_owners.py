@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import groupby
+
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 
@@ -19,8 +21,16 @@ def former_owners(state: ClusterState, job: Job) -> set[str]:
 
 
 def owned_since(state: ClusterState, job: Job) -> int:
-    """Return the index at which the job first had its present owner, as far as its revisions are kept."""
-    owner = job.definition.owner
-    return next(
-        (each.index for each in state.revisions.get(job.uid, ()) if each.definition.owner == owner), job.revision
-    )
+    """Return the index at which the job got its present owner, as far as its revisions are kept."""
+    since = job.revision
+    for each in reversed(state.revisions.get(job.uid, ())):
+        if each.definition.owner != job.definition.owner:
+            break
+        since = each.index
+    return since
+
+
+def owners_in_turn(state: ClusterState, job: Job) -> list[str]:
+    """Return the owners that the job has had, one for each handover. The present one is the last."""
+    owners = [*(each.definition.owner for each in state.revisions.get(job.uid, ())), job.definition.owner]
+    return [owner for owner, _ in groupby(owners)]

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
+from peercron.core.commands.older_levels import without_wraps
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.resources import NOUNS, Resource, resource_key
@@ -37,7 +38,8 @@ def overwrites(job: Job, definition: Definition) -> bool:
     if owner in ("", definition.owner):
         return False
     tasks = (definition.task, without_script_name(definition.task))  # release 0.5.0 has stored no name
-    return all(replace(definition, owner=owner, task=task) != job.definition for task in tasks)
+    forms = (definition, without_wraps(definition))  # level 6 has stored a range that wraps around as a list
+    return all(replace(each, owner=owner, task=task) != job.definition for each in forms for task in tasks)
 
 
 def changes_more_than_owner(

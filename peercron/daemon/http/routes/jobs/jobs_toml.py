@@ -174,9 +174,8 @@ async def _read_document(request: web.Request, prune: bool) -> tuple[JobsDocumen
         document = replace(document, specs=tuple(noted))
     if prune and not document.owner:
         # Without an owner, pruning would delete jobs that other people created by hand.
-        raise ConfigError(
-            [Problem("owner", "required with prune, which deletes the jobs of this owner that are not in the file")]
-        )
+        rule = "required with prune, which deletes the jobs of this owner that are not in the file"
+        raise ConfigError([Problem("owner", f'{rule}; begin the file with a line like owner = "ops/jobs.git"')])
     if (level := node_of(request).state.level) not in rules.WRAPPING_RANGES:
         specs = await list_cooperatively(_for_level(spec, level) for spec in document.specs)
         document = replace(document, specs=tuple(specs))
