@@ -63,7 +63,7 @@ async def absent_jobs(
         _note_on_own(left[owner], owner, document, owners) if owner in owners else _note_on_linked(left[owner], owner)
         for owner in sorted(left)
     ]
-    notes += [_note_on_given(given[owner], owner, is_final=bool(releasing)) for owner in sorted(given)]
+    notes += [_note_on_given(given[owner], owner, is_final=bool(pruned) or "" in owners) for owner in sorted(given)]
     notes += await _notes_on_deleted(state, deleted, with_jobs - owners, owners)
     notes += await _notes_on_resources(state, document, owners - {""}, staying)
     return Absent(notes, tuple(released))
@@ -77,11 +77,8 @@ def _note_on_own(keys: Sequence[str], owner: str, document: JobsDocument, owners
     names = _names(keys)
     command = f"`peercron job rm {shlex.join(names)}`" + " or --prune" * can_prune
     subject = f"{counted(len(names), 'job') if names[1:] else f'job {names[0]}'} {_whose(owner)}"
-    fact, them = (
-        ("are in none of these files, and stay", "them")
-        if names[1:]
-        else ("is in none of these files, and stays", "it")
-    )
+    are, stay, them = ("are", "stay", "them") if names[1:] else ("is", "stays", "it")
+    fact = f"{are} in none of these files, and {stay}"
     otherwise = "" if owner else "; otherwise give each file its own `owner`"
     return f"{subject} {fact}; if no other file has {them}, {command} deletes {them}{otherwise}"
 

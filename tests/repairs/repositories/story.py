@@ -323,11 +323,10 @@ class Story:
             or owners != {commit.owner}
         ):
             return  # the files or the cluster have moved on
-        if note.commands:
+        table = without(commit.jobs[new], "moved_from") | {"name": old}
+        self.apply(commit.only(commit.jobs.keys() - {new}).with_job(table), prune=not note.commands)
+        if note.commands and new in model.jobs:
             self.enter_advice(note.commands[0])
-        else:
-            table = without(commit.jobs[new], "moved_from") | {"name": old}
-            self.apply(commit.only(commit.jobs.keys() - {new}).with_job(table))
         self.cluster.settle()
         is_idle = model.jobs.get(old) is job and all(run.job is not job for run in model.live.values())
         commit = commit.with_job(commit.jobs[new] | {"moved_from": old})
