@@ -13,9 +13,9 @@ from peercron.errors import ConfigError
 from peercron.system.host.timezone import host_timezone, timezone_of_variable
 
 #: An instant in a sentence of a node, with an offset or the name of a zone. The first two alternatives match what must
-#: stay as it is: quoted code, and the value of an option.
+#: stay as it is: quoted code, and a value that is quoted, belongs to an option or a key, or is an example.
 _INSTANT: Final = re.compile(
-    r"`[^`]*`|(?:--[a-z-]+ |=)['\"]?\d{4}-"
+    r"`[^`]*`|(?:--[a-z-]+ |= ?|\blike |['\"])\d{4}-"
     r"|(?<![\w/-])(?P<local>\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?)"
     r"(?:(?P<offset>Z|[+-]\d\d:\d\d)\b| (?P<zone>[A-Z][\w+-]*(?:/[\w+-]+)*))",
     re.ASCII,

@@ -122,3 +122,18 @@ def test_only_columns_of_instants_name_the_zone(shell: Shell):
     shell.ok("job", "add", "once", "--at", "2027-02-01", "--shell", "true")
     shell.ok("job", "add", "nightly", "--schedule", "0 2 * * *", "--shell", "true")
     assert "SCHEDULE  " in shell.ok("job", "list", TZ=HOST)
+
+
+@pytest.mark.parametrize(
+    "advice",
+    [
+        "write at = 2027-12-24T18:00:00+01:00 instead",
+        'write: at = "2027-12-24 17:00:00 UTC"',
+        "give an instant with its offset, like 2026-12-01T10:00:00Z",
+        "got '2026-12-01T10:00:00Z'",
+        'write @once("2026-12-01T10:00:00Z")',
+    ],
+)
+def test_values_to_write_and_quoted_values_keep_their_form(advice: str) -> None:
+    converted = named_zone("Asia/Tokyo").sentences(f"{advice}; since 2026-12-24T01:00:00Z")
+    assert converted == f"{advice}; since 2026-12-24 10:00:00 Asia/Tokyo"
