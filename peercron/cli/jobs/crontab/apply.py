@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any
 
@@ -61,6 +61,7 @@ class Import:
             print_message(self.options, "Nothing to do.")
             self._print_for_programs([])
             return
+        adoptions, copied = self._without_copied(adoptions, existing)
         created = {
             owner: [key for key in map(key_of, each.jobs) if key not in present] for owner, each in adoptions.items()
         }
@@ -68,8 +69,8 @@ class Import:
         document = self._document(adoptions, existing, level=node.get("level", 1))
         jobs = document["jobs"]
         taken_over = {key: owner for each in adoptions.values() for key, owner in each.taken_over.items()}
-        planned = plan_changes(self.options, document, prune=True, take_over=bool(taken_over))
-        changes = planned["changes"]
+        planned = plan_changes(self.options, document, prune=True, take_over=bool(taken_over or copied))
+        changes = planned["changes"] = [*planned["changes"], *copied]
         self._warn_of_users(jobs, node)
         self._print_changes(changes, jobs, taken_over)
         _warn_of_missing_hosts(changes)
@@ -82,9 +83,9 @@ class Import:
             deleted = f"delete {counted(gone, 'job')}" if gone else ""
             taken = f"take over {counted(len(taken_over), 'job')}" if taken_over else ""
             confirm(f"{' and '.join(filter(None, (deleted, taken)))}?", yes=yes)
-        answer = apply_changes(self.options, document, prune=True, take_over=bool(taken_over))
+        answer = apply_changes(self.options, document, prune=True, take_over=bool(taken_over or copied))
         print_notes(self.options, "note: ", [note for note in self._notes(answer) if note not in notes])
-        self._print_for_programs(answer["changes"])
+        self._print_for_programs([*answer["changes"], *copied])
         print_message(self.options, f"{counted(len(jobs), 'job')} of {self.title}, {answer['changed']} changed")
         self._say_who_runs_them(jobs, node)
         self._say_how_to_stop_cron([self.crontabs[owner] for owner, keys in created.items() if keys])
@@ -105,6 +106,22 @@ class Import:
         # If a line was removed from a crontab, the import deletes its job. But a crontab without any job may have
         # been emptied by mistake. In that case the jobs of earlier imports are deleted only with --prune.
         return {owner: each for owner, each in adoptions.items() if each.jobs or (prune and each.gone)}
+
+    def _without_copied(
+        self, adoptions: dict[str, Adoption], existing: Sequence[JobView]
+    ) -> tuple[dict[str, Adoption], list[Change]]:
+        """Return the adoptions without the jobs that stay with another owner, and a row for each of these jobs."""
+        from peercron.cli.jobs.crontab.copied_jobs import copied_jobs
+        from peercron.cli.jobs.crontab.reimport import key_of
+
+        rest, copied = {}, []
+        for owner, each in adoptions.items():
+            copied += (rows := copied_jobs(self.options, each, existing, self.crontabs[owner].source, owner))
+            keys = {row["job"] for row in rows}
+            jobs = tuple(job for job in each.jobs if key_of(job) not in keys)
+            taken_over = {key: holder for key, holder in each.taken_over.items() if key not in keys}
+            rest[owner] = replace(each, jobs=jobs, taken_over=taken_over)
+        return rest, copied
 
     def _document(self, adoptions: dict[str, Adoption], existing: Sequence[JobView], *, level: int) -> dict[str, Any]:
         """Return the document to apply. With `prune`, it deletes the other jobs of these owners."""

@@ -1,0 +1,60 @@
+"""Finds the jobs that the files of another owner have copied from a crontab. They stay with that owner.
+
+Otherwise each import would take such a job back, and would delete it when its line is removed. A node applies this rule
+only to a request without `take_over`, which an import needs for its other jobs.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from peercron.cli.jobs.crontab.reimport import Adoption, Row, Source, key_of
+from peercron.cli.options import Options
+from peercron.cli.output import short_name
+from peercron.cli.route_paths import job_path
+from peercron.core.names import CRONTAB_OWNER
+from peercron.errors import Refused
+
+if TYPE_CHECKING:
+    from peercron.formats.api.jobs_toml import Change
+    from peercron.formats.api.revisions import RevisionList
+
+
+def copied_jobs(
+    options: Options, adoption: Adoption, existing: Sequence[Row], source: Source, owner: str
+) -> list[Change]:
+    """Return an unchanged row with a note for each job that has gone from `owner` to the files of another owner."""
+    holders = {holder for holder in adoption.taken_over.values() if holder and not holder.startswith(CRONTAB_OWNER)}
+    holders -= {holder for holder in holders if _is_renamed(adoption, existing, owner, holder)}
+    return [
+        {"job": key, "action": "unchanged", "notes": [_note(key, owner, holder)]}
+        for key, holder in adoption.taken_over.items()
+        if holder in holders and any(each == owner or source.may_have_had(each) for each in _file_owners(options, key))
+    ]
+
+
+def _is_renamed(adoption: Adoption, existing: Sequence[Row], owner: str, holder: str) -> bool:
+    """Return whether `holder` has exactly the jobs of an import with --owner, as after one with another --owner."""
+    keys = {row["key"] for row in existing if row.get("owner") == holder}
+    has_jobs = any(row.get("owner") == owner for row in existing)
+    return not owner.startswith(CRONTAB_OWNER) and not has_jobs and keys == set(map(key_of, adoption.jobs))
+
+
+def _file_owners(options: Options, key: str) -> set[str]:
+    """Return the owners whose files have had the job, as far as its revisions are kept."""
+    try:
+        answer: RevisionList = options.get(job_path(key, "/revisions"))
+    except Refused as error:
+        if error.code != "not_found":  # the job is gone, or the node is too old for revisions
+            raise
+        return set()
+    return {revision["source"] for revision in answer["revisions"]}
+
+
+def _note(key: str, owner: str, holder: str) -> str:
+    return (
+        f"it stays with the owner {holder}, whose files have taken it from this crontab; remove its line, "
+        f'or take it back: set owner = "{owner}" in `peercron job edit {shlex.quote(short_name(key))}`'
+    )

@@ -1,0 +1,96 @@
+"""A job that the files of another owner have copied from a crontab stays with that owner."""
+
+from __future__ import annotations
+
+import json
+import re
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tests.cli.conftest import Shell
+from tests.cli.jobs.crontab.test_commands import import_into
+
+FIRST, SECOND = "0 1 * * * first\n", "0 2 * * * second\n"
+STAYS = "it stays with the owner git"
+
+
+@pytest.fixture
+def tab(tmp_path: Path) -> Path:
+    path = tmp_path / "ann.crontab"
+    path.write_text(FIRST + SECOND)
+    return path
+
+
+def copy_to_git(shell: Shell, *commands: str, **changes: str) -> None:
+    exported = tomllib.loads(shell.ok("job", "export"))["jobs"]
+    jobs = [job | {"owner": "git"} | changes for job in exported if job["shell"] in commands]
+    shell.ok("apply", "-f", "-", "--prune", stdin=json.dumps({"owner": "git", "jobs": jobs}))
+
+
+def owners(shell: Shell) -> dict[str, str]:
+    return {job["shell"]: job["owner"].removeprefix("crontab://").split("/")[0] for job in shell.json("job", "list")}
+
+
+@pytest.mark.parametrize("flags", [(), ("--owner", "ann@web1")])
+def test_a_copied_job_is_neither_taken_back_nor_pruned(shell: Shell, tab: Path, flags: tuple[str, ...]) -> None:
+    import_into(shell, tab, *flags)
+    copy_to_git(shell, "first")
+    for more in (("--dry-run",), (), ()):
+        output = import_into(shell, tab, *flags, *more)
+        assert owners(shell) == {"first": "git", "second": "ann@web1"}
+        assert output.count(STAYS) == 1
+        assert "take over" not in output
+    tab.write_text(SECOND)
+    assert STAYS not in import_into(shell, tab, *flags)
+    assert owners(shell) == {"first": "git", "second": "ann@web1"}
+
+
+def test_a_copied_job_keeps_its_later_changes(shell: Shell, tab: Path) -> None:
+    import_into(shell, tab)
+    copy_to_git(shell, "first")
+    copy_to_git(shell, "first", schedule="0 7 * * *")
+    assert STAYS in import_into(shell, tab)
+    assert {job["shell"]: job["schedule"] for job in shell.json("job", "list")}["first"] == "0 7 * * *"
+
+
+def test_the_jobs_stay_when_all_are_copied(shell: Shell, tab: Path) -> None:
+    import_into(shell, tab)
+    copy_to_git(shell, "first", "second")
+    assert import_into(shell, tab).count(STAYS) == 2
+    assert owners(shell) == {"first": "git", "second": "git"}
+
+
+def test_a_removed_line_loses_its_job_although_only_copied_lines_are_left(shell: Shell, tab: Path) -> None:
+    import_into(shell, tab)
+    copy_to_git(shell, "first")
+    tab.write_text(FIRST)
+    import_into(shell, tab)
+    assert owners(shell) == {"first": "git"}
+
+
+def test_one_import_leaves_a_copied_job_and_takes_back_that_of_another_crontab(shell: Shell, tab: Path) -> None:
+    import_into(shell, tab)
+    copy_to_git(shell, "first")
+    (job,) = [job for job in tomllib.loads(shell.ok("job", "export"))["jobs"] if job["shell"] == "second"]
+    other = {"jobs": [job | {"owner": "crontab://ann@web2/tab", "schedule": "0 7 * * *"}]}
+    shell.ok("apply", "-f", "-", "--take-over", stdin=json.dumps(other))
+    assert "take over from crontab://ann@web2/tab" in import_into(shell, tab)
+    assert owners(shell) == {"first": "git", "second": "ann@web1"}
+
+
+def test_an_owner_that_never_had_the_jobs_takes_them_and_so_does_its_former_name(shell: Shell, tab: Path) -> None:
+    for owner in "aba":
+        import_into(shell, tab, "--owner", owner)
+        assert owners(shell) == {"first": owner, "second": owner}
+
+
+def test_the_advice_takes_the_job_back(shell: Shell, tab: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    import_into(shell, tab)
+    copy_to_git(shell, "first")
+    ((line, name),) = re.findall(r"set (owner = .*) in `peercron job edit (.*)`", import_into(shell, tab))
+    monkeypatch.setattr("click.edit", lambda text, **_: text.replace('owner = "git"', line))
+    shell.ok("job", "edit", name, "--yes")
+    assert STAYS not in import_into(shell, tab)
+    assert owners(shell) == {"first": "ann@web1", "second": "ann@web1"}
