@@ -123,6 +123,9 @@ def _likely_mistake(fields: Sequence[str]) -> str:
     if len(fields) == 5 and fields[0] == "*" and fields[1].isdecimal():
         once = " ".join(["0", *fields[1:]])
         return f"the first field is the minute, so this runs every minute of that hour; to run once, write: {once}"
+    for term in fields[-4].split(",") if len(fields) >= 5 else ():
+        if mistake := _twelve_hour_range(term):
+            return mistake
     for place, text, unit, size in zip((-5, -4), fields[-5:-3], ("minute", "hour"), (60, 24), strict=False):
         step = text.removeprefix("*/")
         if text.startswith("*/") and step.isdecimal() and 0 < int(step) < size and size % int(step):
@@ -135,6 +138,16 @@ def _likely_mistake(fields: Sequence[str]) -> str:
     if len(fields) >= 5 and not any(field.startswith(("*", "?")) for field in (fields[-3], fields[-1])):
         return "both day fields are set, so this runs on each day that matches either of them"
     return ""
+
+
+def _twelve_hour_range(term: str) -> str:
+    """Return a warning for hours such as 9-5, which wrap around, but would not if their end were in the afternoon."""
+    hours, slash, step = term.partition("/")
+    first, last = map(HOUR.number, hours.partition("-")[::2])
+    if first is None or last is None or not 0 < last < first <= 12:
+        return ""
+    instead = f"{first}-{last + 12}{slash}{step}"
+    return f"{term} runs through the night; for the hours from {first} to {last + 12}, write {instead}"
 
 
 def cron_in_words(expression: str, pick: Pick | None = None) -> str:

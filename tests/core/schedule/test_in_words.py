@@ -128,3 +128,21 @@ def test_uneven_steps_and_two_day_fields_are_likely_mistakes(expression: str, mi
 )
 def test_ordinary_expressions_are_no_mistake(expression: str) -> None:
     assert likely_mistake(CronTrigger(expression)) == ""
+
+
+@pytest.mark.parametrize(
+    ("expression", "instead"),
+    [
+        ("0 9-5 * * mon-fri", "9-17"),
+        ("30 0 7,09-5/2 * * *", "9-17/2"),
+        ("0 12-1 * * *", "12-13"),
+        ("*/7 8-6 * * *", "8-18"),
+    ],
+)
+def test_hours_of_a_clock_with_twelve_are_a_likely_mistake(expression: str, instead: str) -> None:
+    assert likely_mistake(CronTrigger(expression)).endswith(f"write {instead}")
+
+
+@pytest.mark.parametrize("hours", ["22-6", "17-9", "13-5", "9-17", "9-9", "9-0", "12-0", "H(1-5)"])
+def test_a_range_for_the_night_is_no_likely_mistake(hours: str) -> None:
+    assert likely_mistake(CronTrigger(f"9-5 {hours} * * *")) == ""
