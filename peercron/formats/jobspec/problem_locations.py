@@ -18,6 +18,9 @@ _ENTRY = re.compile(r"(\w+)\[(\d+)\](?:\.(.+))?")
 _HEADER = re.compile(r"\s*\[\[\s*(\w+)\s*\]\]")
 #: Matches a key whose text has several lines, such as a script. These lines may look like keys and headers.
 _LONG_TEXT = re.compile(r"""^([ \t]*\w+[ \t]*=)[ \t]*('{3}|"{3}).*?\2""", re.MULTILINE | re.DOTALL)
+#: Matches a header such as [defaults.retry], or the key at the start of a line.
+_TABLE_OR_KEY = re.compile(r"""\s*+(?:\[++(?P<table>[\w.\s"'-]++)\]++\s*+(?:#|$)|(?P<key>[\w.\s"'-]++)=)""")
+_PART_OF_KEY = re.compile(r"[\w-]+")
 #: Matches quoted values and numbers. They are ignored when deciding whether two problems are equal.
 _VALUE = re.compile(r"'[^']*'|\"[^\"]*\"|\d+")
 
@@ -81,7 +84,7 @@ class Locator:
 
     def _line(self, path: str) -> int:
         if (found := _ENTRY.fullmatch(path)) is None:
-            return _line_of_key(self._lines, path)
+            return _line_of_path(self._lines, path) or _line_of_key(self._lines, path)
         number, headers = int(found[2]), self._headers.get(found[1], [])
         if number >= len(headers):  # the file is JSON, or its entries have no headers like [[jobs]]
             return _line_of_name(self._lines, found[1], self._name(found[1], number))
@@ -101,6 +104,23 @@ class Locator:
 
 def _blanked(long_text: re.Match[str]) -> str:
     return long_text[1] + "\n" * long_text[0].count("\n")
+
+
+def _line_of_path(lines: Sequence[str], path: str) -> int:
+    """Return the number of the line that sets a path such as `defaults.retry.max`, or the inline table that has it.
+
+    Returns 0 if there is none.
+    """
+    wanted, table = _PART_OF_KEY.findall(re.sub(r"\[\d+\]", "", path)), list[str]()
+    for at, line in enumerate(lines if wanted else (), 1):
+        if (found := _TABLE_OR_KEY.match(line)) is None:
+            continue
+        if found["table"]:
+            table = _PART_OF_KEY.findall(found["table"])
+        parts = table + _PART_OF_KEY.findall(found["key"] or "")
+        if parts[: len(wanted)] == wanted or (found["key"] and parts and parts == wanted[: len(parts)]):
+            return at
+    return 0
 
 
 def _line_of_key(lines: Sequence[str], path: str) -> int:

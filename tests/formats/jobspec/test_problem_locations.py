@@ -57,3 +57,9 @@ def test_a_problem_in_a_list_has_the_line_of_the_list() -> None:
 def test_only_fifty_kinds_of_problems_are_listed() -> None:
     lines = shown('owner = "me"', *[Problem("k" * n, "unknown key") for n in range(1, 53)])
     assert lines[49:] == [f"{'k' * 50}: unknown key", "… and 2 other kinds of problems"]
+
+
+def test_a_key_of_a_table_is_not_mistaken_for_that_of_another_table() -> None:
+    text = '[[jobs]]\nname = "a"\n[jobs.retry]\nmax = 1\n[defaults]\nretry = {max = -1}\n[pools]\n"a.b" = {size = 0}\n'
+    problems = Problem("defaults.retry.max", "wrong"), Problem("pools.a.b.size", "wrong")
+    assert shown(text, *problems) == ["f:6: defaults.retry.max: wrong", "f:8: pools.a.b.size: wrong"]
