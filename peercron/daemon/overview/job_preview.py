@@ -13,39 +13,30 @@ from peercron.core.expressions.node_filter import comparisons_of, matches
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import VOTING
-from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Expect, Mode, Overlap
-from peercron.core.model.script_names import name_of_copy
-from peercron.core.model.task_kinds import ApplicationTask, Background, CommandTask
+from peercron.core.model.policies import Expect, Mode
+from peercron.core.model.secrets import secrets_of_job
+from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import (
     TIMED,
     AtTrigger,
     CronTrigger,
-    EventTrigger,
-    HookTrigger,
     ManualTrigger,
-    QueueTrigger,
     Trigger,
     dates_of,
 )
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.nodes.workers import each_node_for, worker_index, worker_named
+from peercron.core.queries.secrets import find_secret
 from peercron.core.queries.slots.misfire_and_overlap import window_ms
 from peercron.core.schedule.calendars import next_included_slot, schedule_of, zone_of
 from peercron.core.schedule.gaps import longest_gap
-from peercron.core.schedule.in_words import likely_mistake, schedule_in_words
+from peercron.core.schedule.in_words import schedule_in_words
 from peercron.core.schedule.slots import depends_on_uid, next_slot, skipped_local_time
-from peercron.daemon.overview.http_preview import notes_on_http
 from peercron.daemon.overview.inheritance_preview import Inheritance
 from peercron.daemon.overview.join_preview import notes_on_join
-from peercron.daemon.overview.secrets_preview import notes_on_secrets, notes_on_stored_secrets
 from peercron.formats.api.jobs_toml import Preview
-from peercron.system.shell.background import note_on_detached_work
-from peercron.system.shell.escaped_percent import note_on_escaped_percent
-from peercron.system.shell.own_process import note_on_own_process
-from peercron.system.shell.remote_commands import note_on_remote_work
-from peercron.system.shell.script_notes import notes_on_script
-from peercron.system.text.mail_addresses import invalid_address
+from peercron.formats.jobspec.definition_notes import keys_without_effect, probable_mistakes
 from peercron.units import format_duration, format_instant
 from peercron.views.doctor.calendars import calendar_trouble
 from peercron.views.name_lists import first_names
@@ -57,12 +48,6 @@ from peercron.views.team_advice import whom_to_ask
 PREVIEWS_MAX = 200
 RUNS_SHOWN = 3
 YEAR_S = 366 * 86_400
-_OVERLAP_EFFECTS = {
-    Overlap.FORBID: "skips",
-    Overlap.QUEUE_ONE: "holds up or skips",
-    Overlap.QUEUE_ALL: "holds up",
-    Overlap.REPLACE: "cancels",
-}
 
 
 def preview(
@@ -162,11 +147,10 @@ def _next_runs(state: ClusterState, definition: Definition, now_ms: int, uid: st
 def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool) -> Iterator[str]:
     """Yield notes on a new or changed definition that is valid, but may not do what its author wants."""
     trigger, task = definition.trigger, definition.task
+    yield from probable_mistakes(definition)
     if isinstance(task, ApplicationTask):
         yield from notes_on_obstacles(state, definition, now_ms)
         return
-    if mistake := likely_mistake(trigger):
-        yield f"schedule: {mistake}"
     yield from _notes_on_clock_changes(trigger, now_ms)
     if (
         dates_of(trigger)[1]
@@ -179,83 +163,26 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
         yield f"{format_instant(trigger.at_ms)} has passed: {result}"
     if isinstance(trigger, ManualTrigger) and not definition.after and not definition.queue:
         yield "no schedule and no other trigger: the job runs only by hand, with `peercron job run`"
-    if isinstance(trigger, HookTrigger | EventTrigger | QueueTrigger) and definition.overlap is Overlap.FORBID:
-        event = {HookTrigger: "a call of the webhook", EventTrigger: "an event", QueueTrigger: "an item"}[type(trigger)]
-        yield f'overlap: {event} that comes during a run starts no run; with overlap = "queue_all" it waits'
-    yield from _notes_on_lock_per(definition)
-    yield from _notes_on_rolling(definition)
     yield from _notes_on_gaps(state, definition, now_ms)
-    yield from _notes_on_flows(state, definition)
-    if isinstance(task, CommandTask):
-        yield from _notes_on_command(task, definition.key)
-    yield from notes_on_http(task)
-    yield from notes_on_secrets(task)
     yield from notes_on_obstacles(state, definition, now_ms)
 
 
 def notes_on_obstacles(state: ClusterState, definition: Definition, now_ms: int) -> Iterator[str]:
     """Yield the notes on what keeps a key from its effect, such as a missing pool. Unchanged jobs get them too."""
     yield from _notes_on_channels(state, definition)
+    yield from keys_without_effect(definition)
     if isinstance(definition.task, ApplicationTask):
         return
-    yield from _notes_on_exit_codes(definition)
-    if definition.mailto and (wrong := invalid_address(definition.mailto)) is not None:
-        yield f"mailto: {wrong!r:.80} is not an address like ops@example.org, so the output is not mailed"
     if trouble := calendar_trouble(state, Job("", definition, 0, 0, 0), now_ms):
         yield f"calendar: {trouble.what}; {trouble.advice}"
     yield from _notes_on_barrier(state, definition)
     yield from _notes_on_standby(state, definition)
-    yield from notes_on_stored_secrets(state, definition)
+    yield from _notes_on_stored_secrets(state, definition)
     yield from _notes_on_tags(state, definition)
     yield from (_notes_on_workers if definition.workers else _notes_on_nodes)(state, definition)
     if definition.pool and definition.pool not in state.pools:
         pool, ask = definition.pool, whom_to_ask(state, definition.key, definition.pool)
         yield f"pool: {pool} does not exist, so runs wait; create it: peercron pool set {pool} SIZE{ask}"
-
-
-def _notes_on_command(task: CommandTask, job_key: str) -> Iterator[str]:
-    key = "shell" if task.shell else "script" if task.script else "command"
-    if len(task.argv) == 1 and " " in task.argv[0].strip():
-        yield f"command: {task.argv[0]!r:.80} is read as the name of one program; use `shell` for a command line"
-    if task.shell.lstrip("\ufeff \t\r\n").startswith("#!"):
-        more = "" if task.shell.lstrip("\ufeff").startswith("#!") else ", and remove the blanks before that line"
-        yield f"shell: /bin/sh runs this text, and ignores its #! line; write `script` instead of `shell`{more}"
-    if note := note_on_remote_work(task.shell or task.argv):
-        yield f"{key}: {note}"
-    keeps = task.background is Background.KEEP
-    if note := note_on_detached_work(shell=task.shell, argv=task.argv, script=task.script, keeps_background=keeps):
-        yield f"{key}: {note}"
-    if note := note_on_escaped_percent(shell=task.shell, argv=task.argv, script=task.script):
-        yield f"{key}: {note}"
-    name, is_own = name_of_copy(task.script_name, job_key), bool(task.script_name)
-    if note := note_on_own_process(
-        shell=task.shell, argv=task.argv, script=task.script, name=name, has_own_name=is_own
-    ):
-        yield f"{key}: {note}"
-    if task.script:
-        for note in notes_on_script(task.script, name=task.script_name, has_cwd=bool(task.cwd)):
-            yield f"script: {note}"
-
-
-def _notes_on_lock_per(definition: Definition) -> Iterator[str]:
-    """Yield a note if `overlap` keeps the runs of different values apart. It applies neither to items nor to parts."""
-    name, for_each = definition.lock_per, definition.for_each
-    takes_items = bool(definition.queue) and definition.mode is not Mode.QUEUE
-    if name and takes_items:
-        yield "lock_per: an item sets no param, so all items take the same lock; give the items a group instead"
-    elif name and definition.overlap is not Overlap.ALLOW and (for_each is None or for_each.param != name):
-        advice = "" if definition.has_numbered_shards else '; write overlap = "allow"'
-        yield (
-            f'lock_per: with overlap = "{definition.overlap}", a run for one value of {name} '
-            f"{_OVERLAP_EFFECTS[definition.overlap]} those for other values{advice}"
-        )
-
-
-def _notes_on_rolling(definition: Definition) -> Iterator[str]:
-    rolls = definition.concurrency.per_job or definition.order or definition.max_failures is not None
-    rolls = rolls or bool(definition.workers)
-    if definition.mode is Mode.PARALLEL and rolls and not definition.timeout_ms:
-        yield "timeout: without one, a shard that hangs on one node can hold up the other nodes and later slots; set it"
 
 
 def _notes_on_barrier(state: ClusterState, definition: Definition) -> Iterator[str]:
@@ -286,16 +213,16 @@ def _notes_on_standby(state: ClusterState, definition: Definition) -> Iterator[s
 
 
 def _notes_on_channels(state: ClusterState, definition: Definition) -> Iterator[str]:
-    if definition.notify != NOBODY and not definition.notify.to:
-        yield "notify: without `to`, nobody gets alerts; a job's own `notify` replaces the one in [defaults]"
     for name in [name for name in definition.notify.to if name not in state.channels]:
         ask = whom_to_ask(state, definition.key)
         yield f"notify: there is no channel {name}; `peercron channel set {name} …` creates it{ask}"
 
 
-def _notes_on_exit_codes(definition: Definition) -> Iterator[str]:
-    if definition.exit_codes.retry and not (definition.retry.max or definition.queue):
-        yield "exit_codes: the job has no `retry`, so the codes in exit_codes.retry are not retried either"
+def _notes_on_stored_secrets(state: ClusterState, definition: Definition) -> Iterator[str]:
+    for name in secrets_of_job(definition):
+        if find_secret(state, definition.namespace, name) is None:
+            key = f"{definition.namespace}/{name}"
+            yield f"secret: {key} does not exist; store it before the job runs: peercron secret set {key}"
 
 
 def _notes_on_gaps(state: ClusterState, definition: Definition, now_ms: int) -> Iterator[str]:
@@ -308,23 +235,6 @@ def _notes_on_gaps(state: ClusterState, definition: Definition, now_ms: int) -> 
         yield (
             f"expect.success: {format_duration(limit_ms)} raises false alarms: the job has no slot for {length} after "
             f"{format_instant(gap.from_ms)}; allow more than this gap{jitter}, plus the time of a run"
-        )
-
-
-def _notes_on_flows(state: ClusterState, definition: Definition) -> Iterator[str]:
-    """Yield warnings about two keys of a job that has `after`.
-
-    With `overlap` = "forbid", runs may be skipped. `flow` has an effect only when someone runs the job by hand.
-    """
-    if definition.after and definition.overlap is Overlap.FORBID:
-        yield (
-            "overlap: if the job still runs for an earlier slot, the next run may be skipped; "
-            'with overlap = "queue_all" it waits'
-        )
-    if len(definition.after) == 1 and definition.flow != SIDE_BY_SIDE:
-        yield (
-            "flow: this key applies only to the job that begins a flow; "
-            f"{definition.name} has `after`, so it begins a flow only when you run it by hand"
         )
 
 

@@ -14,6 +14,7 @@ from peercron.core.names import short_name
 from peercron.core.row_copies import replace
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
+from peercron.formats.jobspec.definition_notes import keys_without_effect, probable_mistakes
 from peercron.formats.jobspec.jobs_toml import open_jobs_file
 from peercron.formats.jobspec.likely_slips import notes_on_files
 from peercron.formats.jobspec.parse import JobsDocument, read_document
@@ -66,7 +67,9 @@ def notes_without_cluster(document: JobsDocument) -> Iterator[tuple[str, str]]:
     pools = [each for each in document.resources if isinstance(each, DeclaredPool)]
     sizes, rates = {each.name: each.size for each in pools}, {each.name: each.rate for each in pools if each.rate}
     yield from notes_on_concurrency(ClusterState(pools=sizes, pool_rates=rates), document.specs).items()
-    yield from ((spec.key, note) for spec in document.specs for note in spec.notes)
+    for spec in document.specs:
+        notes = (*probable_mistakes(spec.definition), *keys_without_effect(spec.definition), *spec.notes)
+        yield from ((spec.key, note) for note in notes)
 
 
 def parts_of(command: ApplyJobs) -> Iterator[JobsPart]:

@@ -55,3 +55,47 @@ def test_a_missing_script_and_a_name_in_two_files_are_problems(run, tmp_path):
 
 def test_the_schema_is_json_with_the_keys_of_a_job(run):
     assert "kill_grace" in json.loads(run("schema").stdout)["properties"]["jobs"]["items"]["properties"]
+
+
+@pytest.mark.parametrize("schedule", ["0 18 24 12 * 2027", "2027-12-24 18:00", "5 */30 * * *"])
+def test_a_hint_with_an_instant_can_be_pasted(run, tmp_path, schedule):
+    job = JOB.format("b") + 'timezone = "Europe/Berlin"\n'
+    (tmp_path / "b.toml").write_text(f'{job}schedule = "{schedule}"\n')
+    hint = run("check", "b.toml").stderr.partition("; write ")[2].partition(" instead of")[0]
+    assert hint.endswith(":00+01:00")
+    (tmp_path / "b.toml").write_text(job + hint.replace(" and ", "\n"))
+    assert run("check", "b.toml").exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("keys", "note"),
+    [
+        ('shell = "pgrep -f dump || dump"', "shell: `pgrep` finds"),
+        ("shell = 'date \"+\\%F\"'", "shell: `date` gets the backslash"),
+        ('shell = "true"\nschedule = "0 9-5 * * *"', "schedule: 9-5 runs through the night"),
+        ('shell = "true"\nenv = {A = "${TOKEN}"}', "env.A: ${TOKEN} is passed as it stands"),
+        ('shell = "true"\nexit_codes = {retry = [3]}', "exit_codes: the job has no `retry`"),
+        ('http = {url = "http://localhost/", method = "POST", body = "a=b"}', "http"),
+    ],
+)
+def test_notes_that_follow_from_the_job_alone_are_printed(run, tmp_path, keys, note):
+    (tmp_path / "b.toml").write_text(f'[[jobs]]\nname = "b"\n{keys}\n')
+    done = run("check", "b.toml")
+    assert done.exit_code == 0
+    assert done.stderr.count(f"note: b: {note}") == 1
+
+
+@pytest.mark.parametrize("path", ["jobs", "jobs/b.toml"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "\n[defaults]\nretry = {maxx = 3}",
+        "\n[defaults]\nretry.maxx = 3",
+        "\n[defaults.retry]\nmaxx = 3",
+        "\n\ndefaults = {retry = {maxx = 3}}",
+        "\n\ndefaults.retry.maxx = 3",
+    ],
+)
+def test_a_wrong_key_in_a_table_of_defaults_has_its_file_and_line(run, tmp_path, path, text):
+    (tmp_path / "jobs" / "b.toml").write_text(f"{text}\n{JOB.format('b')}")
+    assert "jobs/b.toml:3: defaults.retry.maxx: unknown key" in run("check", path).stderr

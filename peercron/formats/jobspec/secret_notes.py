@@ -1,4 +1,4 @@
-"""Notes on secrets that a job lacks, has as text, sends to strangers, or names in a way that is not replaced."""
+"""Notes on secrets that a job has as text, sends to strangers, or names in a way that is not replaced."""
 
 from __future__ import annotations
 
@@ -8,11 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit
 
-from peercron.core.cluster_state import ClusterState
-from peercron.core.model.jobs import Definition
-from peercron.core.model.secrets import secrets_of_job
 from peercron.core.model.task_kinds import ApplicationTask, HttpTask, SecretSource, Task, TcpTask
-from peercron.core.queries.secrets import find_secret
 from peercron.system.net.address import looks_public
 from peercron.system.redaction.credentials import without_passwords
 
@@ -22,13 +18,6 @@ PREFIX_CHARS_MAX: Final = 200
 _PLACEHOLDER = re.compile(
     r"\$\{[A-Za-z_]\w{0,60}(?::?-[^}]{0,60})?\}|\$?\{\{ *[\w.]{1,60} *\}\}|(?<!\w)\$[A-Z][A-Z0-9_]{2,60}\b"
 )
-
-
-def notes_on_stored_secrets(state: ClusterState, definition: Definition) -> Iterator[str]:
-    for name in secrets_of_job(definition):
-        if find_secret(state, definition.namespace, name) is None:
-            key = f"{definition.namespace}/{name}"
-            yield f"secret: {key} does not exist; store it before the job runs: peercron secret set {key}"
 
 
 def notes_on_secrets(task: Task) -> Iterator[str]:

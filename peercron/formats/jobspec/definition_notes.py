@@ -1,0 +1,124 @@
+"""The notes that follow from a job's definition alone, without a cluster or a clock."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from peercron.core.model.jobs import Definition
+from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Mode, Overlap
+from peercron.core.model.script_names import name_of_copy
+from peercron.core.model.task_kinds import ApplicationTask, Background, CommandTask
+from peercron.core.model.triggers import EventTrigger, HookTrigger, QueueTrigger
+from peercron.core.schedule.in_words import likely_mistake
+from peercron.formats.jobspec.http_notes import notes_on_http
+from peercron.formats.jobspec.secret_notes import notes_on_secrets
+from peercron.system.shell.background import note_on_detached_work
+from peercron.system.shell.escaped_percent import note_on_escaped_percent
+from peercron.system.shell.own_process import note_on_own_process
+from peercron.system.shell.remote_commands import note_on_remote_work
+from peercron.system.shell.script_notes import notes_on_script
+from peercron.system.text.mail_addresses import invalid_address
+
+_OVERLAP_EFFECTS = {
+    Overlap.FORBID: "skips",
+    Overlap.QUEUE_ONE: "holds up or skips",
+    Overlap.QUEUE_ALL: "holds up",
+    Overlap.REPLACE: "cancels",
+}
+
+
+def probable_mistakes(definition: Definition) -> Iterator[str]:
+    """Yield the notes on a definition that is valid, but may not do what its author wants."""
+    trigger, task = definition.trigger, definition.task
+    if isinstance(task, ApplicationTask):
+        return
+    if mistake := likely_mistake(trigger):
+        yield f"schedule: {mistake}"
+    if isinstance(trigger, HookTrigger | EventTrigger | QueueTrigger) and definition.overlap is Overlap.FORBID:
+        event = {HookTrigger: "a call of the webhook", EventTrigger: "an event", QueueTrigger: "an item"}[type(trigger)]
+        yield f'overlap: {event} that comes during a run starts no run; with overlap = "queue_all" it waits'
+    yield from _notes_on_lock_per(definition)
+    yield from _notes_on_rolling(definition)
+    yield from _notes_on_flows(definition)
+    if isinstance(task, CommandTask):
+        yield from _notes_on_command(task, definition.key)
+    yield from notes_on_http(task)
+    yield from notes_on_secrets(task)
+
+
+def keys_without_effect(definition: Definition) -> Iterator[str]:
+    """Yield the notes on what keeps a key from its effect."""
+    if definition.notify != NOBODY and not definition.notify.to:
+        yield "notify: without `to`, nobody gets alerts; a job's own `notify` replaces the one in [defaults]"
+    if isinstance(definition.task, ApplicationTask):
+        return
+    yield from _notes_on_exit_codes(definition)
+    if definition.mailto and (wrong := invalid_address(definition.mailto)) is not None:
+        yield f"mailto: {wrong!r:.80} is not an address like ops@example.org, so the output is not mailed"
+
+
+def _notes_on_command(task: CommandTask, job_key: str) -> Iterator[str]:
+    key = "shell" if task.shell else "script" if task.script else "command"
+    if len(task.argv) == 1 and " " in task.argv[0].strip():
+        yield f"command: {task.argv[0]!r:.80} is read as the name of one program; use `shell` for a command line"
+    if task.shell.lstrip("\ufeff \t\r\n").startswith("#!"):
+        more = "" if task.shell.lstrip("\ufeff").startswith("#!") else ", and remove the blanks before that line"
+        yield f"shell: /bin/sh runs this text, and ignores its #! line; write `script` instead of `shell`{more}"
+    if note := note_on_remote_work(task.shell or task.argv):
+        yield f"{key}: {note}"
+    keeps = task.background is Background.KEEP
+    if note := note_on_detached_work(shell=task.shell, argv=task.argv, script=task.script, keeps_background=keeps):
+        yield f"{key}: {note}"
+    if note := note_on_escaped_percent(shell=task.shell, argv=task.argv, script=task.script):
+        yield f"{key}: {note}"
+    name, is_own = name_of_copy(task.script_name, job_key), bool(task.script_name)
+    if note := note_on_own_process(
+        shell=task.shell, argv=task.argv, script=task.script, name=name, has_own_name=is_own
+    ):
+        yield f"{key}: {note}"
+    if task.script:
+        for note in notes_on_script(task.script, name=task.script_name, has_cwd=bool(task.cwd)):
+            yield f"script: {note}"
+
+
+def _notes_on_lock_per(definition: Definition) -> Iterator[str]:
+    """Yield a note if `overlap` keeps the runs of different values apart. It applies neither to items nor to parts."""
+    name, for_each = definition.lock_per, definition.for_each
+    takes_items = bool(definition.queue) and definition.mode is not Mode.QUEUE
+    if name and takes_items:
+        yield "lock_per: an item sets no param, so all items take the same lock; give the items a group instead"
+    elif name and definition.overlap is not Overlap.ALLOW and (for_each is None or for_each.param != name):
+        advice = "" if definition.has_numbered_shards else '; write overlap = "allow"'
+        yield (
+            f'lock_per: with overlap = "{definition.overlap}", a run for one value of {name} '
+            f"{_OVERLAP_EFFECTS[definition.overlap]} those for other values{advice}"
+        )
+
+
+def _notes_on_rolling(definition: Definition) -> Iterator[str]:
+    rolls = definition.concurrency.per_job or definition.order or definition.max_failures is not None
+    rolls = rolls or bool(definition.workers)
+    if definition.mode is Mode.PARALLEL and rolls and not definition.timeout_ms:
+        yield "timeout: without one, a shard that hangs on one node can hold up the other nodes and later slots; set it"
+
+
+def _notes_on_flows(definition: Definition) -> Iterator[str]:
+    """Yield warnings about two keys of a job that has `after`.
+
+    With `overlap` = "forbid", runs may be skipped. `flow` has an effect only when someone runs the job by hand.
+    """
+    if definition.after and definition.overlap is Overlap.FORBID:
+        yield (
+            "overlap: if the job still runs for an earlier slot, the next run may be skipped; "
+            'with overlap = "queue_all" it waits'
+        )
+    if len(definition.after) == 1 and definition.flow != SIDE_BY_SIDE:
+        yield (
+            "flow: this key applies only to the job that begins a flow; "
+            f"{definition.name} has `after`, so it begins a flow only when you run it by hand"
+        )
+
+
+def _notes_on_exit_codes(definition: Definition) -> Iterator[str]:
+    if definition.exit_codes.retry and not (definition.retry.max or definition.queue):
+        yield "exit_codes: the job has no `retry`, so the codes in exit_codes.retry are not retried either"

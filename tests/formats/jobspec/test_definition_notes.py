@@ -1,0 +1,48 @@
+"""`job check` and `plan` give the same notes on what a definition alone shows."""
+
+from __future__ import annotations
+
+import tomllib
+
+import pytest
+
+from peercron.daemon.overview.job_preview import notes
+from peercron.formats.jobspec.commands import notes_without_cluster
+from peercron.formats.jobspec.parse import read_document
+from tests.core.builders import NOW, cluster
+
+TRUE = 'shell = "true"\n'
+
+
+@pytest.mark.parametrize(
+    ("keys", "note"),
+    [
+        (TRUE + 'schedule = "0 9-5 * * *"', "schedule: 9-5 runs through the night"),
+        (TRUE + 'webhook = true\noverlap = "forbid"', "overlap: a call"),
+        (TRUE + 'queue = "q"\nlock = "l"\nlock_per = "p"\nparams = {p = "1"}', "lock_per: an item sets no param"),
+        (TRUE + 'lock = "l"\nlock_per = "p"\nparams = {p = "1"}\noverlap = "forbid"', "lock_per: with overlap"),
+        (TRUE + 'mode = "parallel"\nmax_failures = 1', "timeout: without one"),
+        (TRUE + 'after = ["b"]\noverlap = "forbid"', "overlap: if the job still runs"),
+        (TRUE + 'after = ["b"]\nflow = {overlap = "forbid"}', "flow: this key applies only"),
+        (TRUE + "notify = {after = 2}", "notify: without `to`"),
+        (TRUE + "exit_codes = {retry = [3]}", "exit_codes: the job has no `retry`"),
+        (TRUE + 'mailto = "ops at example.org"', "mailto: "),
+        (TRUE + 'env = {A = "$TOKEN", B = "plain"}', "env.A: "),
+        ('command = ["ls -l"]', "command: 'ls -l' is read as the name of one program"),
+        ('shell = "#!/bin/bash\\ntrue"', "shell: /bin/sh runs this text"),
+        ('shell = "docker run -d dump"', "shell: "),
+        ('http = {url = "http://localhost/", headers = {A = "Bearer $TOKEN"}}', "http.headers.A: "),
+        ('script = "#!/bin/sh\\ncd $(dirname $0)"', "script: "),
+        ('shell = "pgrep -f dump || dump"', "shell: `pgrep` finds"),
+        ("shell = 'date \"+\\%F\"'", "shell: `date` gets the backslash"),
+        ('script = "#!/bin/sh\\npgrep -f nightdump"', "script: line 2: `pgrep` finds"),
+        ('http = {url = "http://localhost/$TOKEN/a"}', "http.url: $TOKEN is sent as it stands"),
+        ('http = {url = "http://localhost/", method = "POST", body = "$TOKEN"}', "http: $TOKEN in the body"),
+        ('http = {url = "http://ann:secret@localhost/"}', "http.url: everybody with read access"),
+        ('http = {url = "https://example.org/"}', "http: example.org looks public"),
+    ],
+)
+def test_a_note_without_a_cluster_is_one_of_a_plan(keys: str, note: str) -> None:
+    document = read_document(tomllib.loads(f'[[jobs]]\nname = "nightdump"\n{keys}'))
+    (found,) = [text for _, text in notes_without_cluster(document) if text.startswith(note)]
+    assert list(notes(cluster("a"), document.definitions[0], NOW, new=True)).count(found) == 1
