@@ -59,7 +59,8 @@ def test_a_later_setting_overrides_an_earlier_one_with_a_warning(shell: Shell) -
 
 
 def test_equal_values_and_the_options_of_an_alias_are_accepted(shell: Shell) -> None:
-    result = shell("-o", "wide", "job", "add", "x", "--shell", "a", "--shell", "a", "-o", "json", "--output", "name")
+    job = ("x", "--every", "1h", "--shell", "a", "--shell", "a")
+    result = shell("-o", "wide", "job", "add", *job, "-o", "json", "--output", "name")
     assert (result.exit_code, result.stdout, result.stderr) == (0, "x\n", "")
 
 

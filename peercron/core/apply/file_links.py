@@ -18,16 +18,21 @@ def store_file_links(state: ClusterState, command: ApplyJobs) -> None:
     for definition in command.definitions:
         job = state.jobs[state.job_uids[definition.key]]
         if not definition.owner and not is_from_file(state, job):  # it has come into the file by an export
-            state.jobs[job.uid] = replace(job, is_applied=True)
+            _store(state, replace(job, is_applied=True))
     for key, owner in command.released:
         if (uid := state.job_uids.get(key)) is not None and owner not in (job := state.jobs[uid]).released_by:
-            state.jobs[uid] = replace(job, released_by=(*job.released_by, owner)[-REVISIONS_KEPT_PER_JOB:])
+            _store(state, replace(job, released_by=(*job.released_by, owner)[-REVISIONS_KEPT_PER_JOB:]))
     links = {owner: others[:LINKED_OWNERS_MAX] for owner, others in command.linked_owners}
     namespaces = None if command.prune_namespaces is None else set(command.prune_namespaces)
     for job in list(state.jobs.values()) if links else ():
         linked = links.get(job.definition.owner, job.linked_owners)
         if linked != job.linked_owners and (namespaces is None or job.definition.namespace in namespaces):
-            state.jobs[job.uid] = replace(job, linked_owners=linked)
+            _store(state, replace(job, linked_owners=linked))
+
+
+def _store(state: ClusterState, job: Job) -> None:
+    state.jobs[job.uid] = job
+    state.touch(job.uid)
 
 
 def with_links_for_owner(job: Job, owner_before: str) -> Job:

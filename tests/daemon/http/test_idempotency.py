@@ -123,7 +123,7 @@ async def test_an_idempotency_key_must_be_utf8(site: Site, path: str) -> None:
 
 
 async def test_a_repeated_apply_lists_no_changes_that_it_has_not_made(site: Site) -> None:
-    file = {"version": 1, "owner": "git", "jobs": [{"name": "keep", "shell": "true"}]}
+    file = {"version": 1, "owner": "git", "jobs": [{"name": "keep", "every": "1h", "shell": "true"}]}
     first = await site.ask("POST", "/v1/apply?prune=1", file, headers=KEY)
     assert ([each["action"] for each in first.json["changes"]], "repeated" in first.json) == (["create"], False)
     await site.ask("POST", "/v1/apply", file | {"jobs": [{"name": "later", "shell": "true"}]})
