@@ -11,13 +11,16 @@ from peercron.core import row_copies, rules
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.jobs import Job
 from peercron.core.queries.jobs.former_owners import is_from_file
-from peercron.daemon.http.interfaces import CLOCK
+from peercron.core.queries.jobs.owners import owner_conflicts
+from peercron.core.reasons import words
+from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.absent_jobs import absent_jobs
 from peercron.daemon.overview.handovers import Handovers, earlier_handovers, note_on_revert, note_on_staying
 from peercron.daemon.overview.owner_links import next_links, owners_of_files, owners_until_now
+from peercron.errors import Refused
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec
-from peercron.node.cooperative_iteration import filter_cooperatively, list_cooperatively
+from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively, list_cooperatively
 
 #: One command releases at most this many jobs. The next ones release the others.
 RELEASED_JOBS_MAX: Final = 1_000
@@ -44,14 +47,17 @@ async def fitted_to_owners(request: web.Request, document: JobsDocument, command
     if command.is_file and not command.take_over:
         found = await earlier_handovers(state, jobs, document.specs, owners, request.app[CLOCK].wall_ms())
     before = await owners_until_now(state, jobs, document, owners, found.staying)
+    if found.staying:  # without them, the file might count as one without jobs, which may edit any resource
+        async for problem in iterate_cooperatively(owner_conflicts(node_of(request).state, command)):
+            if problem:
+                raise Refused("conflict", words(problem))
     if found.staying or found.reverted:
         specs = await list_cooperatively(_noted(spec, found) for spec in document.specs)
         document, command = replace(document, specs=tuple(specs)), _without_jobs(command, found.staying)
     absent = await absent_jobs(state, jobs, document, command, owners=owners, before=before)
     if command.is_file and state.level in rules.FILE_LINKS:
         links = await next_links(jobs, document, owners, before)
-        released = (*found.reverted.items(), *absent.released)[:RELEASED_JOBS_MAX]
-        command = row_copies.replace(command, linked_owners=links, released=released)
+        command = row_copies.replace(command, linked_owners=links, released=absent.released[:RELEASED_JOBS_MAX])
     return FittedFile(document, command, absent.notes)
 
 

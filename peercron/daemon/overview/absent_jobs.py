@@ -108,7 +108,7 @@ async def _notes_on_deleted(
         *earlier, owner = owners_in_turn(state, job)
         if not earlier or (other := earlier[-1]) in ("", *owners):
             continue
-        if owner in earlier or (other in with_jobs and other in former_owners(state, job)):
+        if other in former_owners(state, job) and (owner in earlier or other in with_jobs):
             shared.setdefault(other, []).append(job.key)
     return [
         f"--prune deletes {', '.join(_names(keys))}, although the files of the owner {other} may still have "

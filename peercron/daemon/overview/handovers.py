@@ -11,10 +11,10 @@ from typing import NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.queries.jobs.deleted_jobs import returning_job
-from peercron.core.queries.jobs.former_owners import former_owners, owned_since
+from peercron.core.queries.jobs.former_owners import former_owners, has_come_back, owned_since
 from peercron.core.queries.jobs.owners import changes_more_than_owner
 from peercron.formats.jobspec.parse import JobSpec
-from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.views.sight import sight_of
 
 
@@ -30,25 +30,34 @@ async def earlier_handovers(
     state: ClusterState, jobs: Sequence[Job], specs: Sequence[JobSpec], owners: Collection[str], now_ms: int
 ) -> Handovers:
     """Return the jobs that the file would take back. `jobs`: all that its sender may define. `owners`: the file's."""
-    claims, handed_at = dict[tuple[str, str], set[str]](), dict[tuple[str, str], set[int]]()
+    claims = dict[tuple[str, str], list[Job]]()
     async for spec in iterate_cooperatively(specs):
         job, owner = state.jobs.get(state.job_uids.get(spec.key, "")), spec.definition.owner
         if job is None or (holder := job.definition.owner) == "" or holder in owners:
             continue
         is_equal = not changes_more_than_owner(job, spec.definition, spec.paused, spec.status, now_ms)
         if is_equal and owner in former_owners(state, job):  # `apply` refuses a file that changes more
-            claims.setdefault((owner, holder), set()).add(spec.key)
-            handed_at.setdefault((owner, holder), set()).add(owned_since(state, job))
-    given, present, listed = Handovers({}, {}), dict[str, set[str]](), dict[str, set[str]]()
+            claims.setdefault((owner, holder), []).append(job)
+    given, present, listed = Handovers({}, {}), dict[str, list[Job]](), dict[str, set[str]]()
     async for job in iterate_cooperatively(jobs if claims else ()):
-        present.setdefault(job.definition.owner, set()).add(job.key)
+        present.setdefault(job.definition.owner, []).append(job)
     async for spec in iterate_cooperatively(specs if claims else ()):
         if not _returns(state, spec.definition, now_ms):
             listed.setdefault(spec.definition.owner, set()).add(spec.key)
-    for (owner, holder), keys in claims.items():
-        is_revert = present.get(holder) == listed[owner] and len(handed_at[owner, holder]) == 1
-        (given.reverted if is_revert else given.staying).update(dict.fromkeys(keys, holder))
+    for (owner, holder), claimed in claims.items():
+        is_revert = await _is_revert(state, claimed, present.get(holder, ()), listed[owner])
+        (given.reverted if is_revert else given.staying).update({job.key: holder for job in claimed})
     return given
+
+
+async def _is_revert(state: ClusterState, claimed: Sequence[Job], theirs: Sequence[Job], listed: set[str]) -> bool:
+    """Return whether a file undoes a rename of its owner. It may lack jobs only if it undoes the revert of one."""
+    lacking = [job for job in theirs if job.key not in listed]
+    if len(theirs) - len(lacking) < len(listed):
+        return False
+    if not all(await list_cooperatively(has_come_back(state, job) for job in lacking)):
+        return False
+    return len(set(await list_cooperatively(owned_since(state, job) for job in (*claimed, *lacking)))) == 1
 
 
 def _returns(state: ClusterState, definition: Definition, now_ms: int) -> bool:

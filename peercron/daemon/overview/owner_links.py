@@ -14,7 +14,7 @@ from peercron.core.limits import LINKED_OWNERS_MAX, PRUNED_OWNERS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.names import CRONTAB_OWNER, IMPORT_OWNER
 from peercron.core.queries.jobs.application_jobs import is_application_job
-from peercron.core.queries.jobs.former_owners import owned_since
+from peercron.core.queries.jobs.former_owners import owned_since, owners_in_turn
 from peercron.daemon.overview.rename_preview import without_names
 from peercron.formats.jobspec.parse import JobsDocument
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
@@ -42,17 +42,19 @@ async def owners_until_now(
     """
     jobs = await filter_cooperatively(can_be_linked, jobs)
     listed, oldest, stays_since = {spec.key for spec in document.specs}, dict[str, int](), dict[str, int]()
-    found, present = set[str](), set[str]()
+    found, present, earlier = set[str](), set[str](), set[str]()
     async for job in iterate_cooperatively(jobs):
         present.add(owner := job.definition.owner)
+        if staying and job.key in listed:
+            earlier.update(owners_in_turn(state, job)[:-1])
         if job.key in listed and job.key not in staying:
             found.add(owner)
         elif staying:
             since = owned_since(state, job)
             for table in (oldest, stays_since) if job.key in staying else (oldest,):
                 table[owner] = min(since, table.get(owner, since))
-    # An owner that began with jobs of these files may be their name in a commit that is now reverted.
-    found.update(owner for owner, since in stays_since.items() if since == oldest[owner])
+    # An owner with which jobs stay may be the name in a reverted commit, if it began with them, or has lost jobs too.
+    found.update(owner for owner, since in stays_since.items() if since == oldest[owner] or owner in earlier)
     # A commit may rename both a job and its owner. With `moved_from`, that has a note of its own.
     new = (spec for spec in document.specs if spec.definition.owner not in present and not spec.moved_from)
     alike = {without_names(spec.definition) async for spec in iterate_cooperatively(new if jobs else ())}

@@ -303,7 +303,12 @@ def test_a_rename_of_the_owner_is_reverted_beside_a_job_that_has_left(shell: She
     for text in (file(OPS, "a", "b", "old"), file("new", "a", "b"), file(OPS, "a", "b")):
         apply(shell, text)
     assert set(owners(shell).values()) == {OPS}
-    assert "stay: b, old;" in apply(shell, file("new", "a"))
+
+
+def test_a_rename_of_the_owner_that_was_reverted_can_be_made_again_without_a_job(shell: Shell) -> None:
+    for owner in (OPS, "new", OPS):
+        apply(shell, file(owner, "a", "b"))
+    assert "stay: b;" in apply(shell, file("new", "a"))
     assert owners(shell)["a"] == "new"
 
 
@@ -331,3 +336,26 @@ def test_the_owner_of_a_schedule_that_level_6_has_stored_as_a_list_can_be_rename
     for shell.node.state.level, owner in ((6, OPS), (7, "new")):
         apply(shell, file(owner, night))
     assert owners(shell) == {"a": "new"}
+
+
+def test_a_file_whose_jobs_all_stay_still_changes_no_pool_of_their_owner(shell: Shell) -> None:
+    apply(shell, file("", "[pools.db]\nsize = 1\n", "a"))
+    apply(shell, file(DB, "[pools.db]\nsize = 1\n", "a", "b"))
+    for verb in ("plan", "apply"):
+        assert (
+            "belongs to the owner db.git"
+            in shell(verb, "-f", "-", stdin=file("", "[pools.db]\nsize = 2\n", "a")).stderr
+        )
+
+
+def test_a_job_that_the_other_repository_took_back_is_named_when_it_leaves(shell: Shell) -> None:
+    for text in (file(OPS, "a"), file(DB, "a"), file(OPS, "a"), file(OPS, "a")):
+        apply(shell, text, "--prune")
+    assert "runs on with the owner ops.git" in apply(shell, file(DB), "--prune")
+
+
+def test_a_blocked_rename_names_the_job_that_it_removes(shell: Shell) -> None:
+    apply(shell, file(OPS, "a", "b"))
+    apply(shell, file("new", "a"))
+    apply(shell, file(OPS, "a", "b"), "--take-over")
+    assert "stay: b;" in apply(shell, file("new", "a"))

@@ -6,7 +6,13 @@ import pytest
 
 from peercron.core.commands.jobs import ApplyJobs, PutJob
 from peercron.core.limits import LINKED_OWNERS_MAX
-from peercron.core.queries.jobs.former_owners import former_owners, is_from_file, owned_since, owners_in_turn
+from peercron.core.queries.jobs.former_owners import (
+    former_owners,
+    has_come_back,
+    is_from_file,
+    owned_since,
+    owners_in_turn,
+)
 from peercron.core.row_copies import replace
 from tests.core.builders import HOUR, cluster, definition, done, job
 
@@ -44,10 +50,11 @@ def test_an_owner_is_a_former_one_until_it_gives_the_job_up() -> None:
 def test_a_job_knows_since_when_it_has_its_owner() -> None:
     state = cluster("a")
     indexes = [done(state, file(owner)).index for owner in ("ops", "db")]
-    assert owned_since(state, job(state)) == indexes[1]
+    assert (owned_since(state, job(state)), has_come_back(state, job(state))) == (indexes[1], False)
     back = done(state, file("ops")).index
     done(state, PutJob(replace(JOB, timeout_ms=HOUR)))
     assert (owned_since(state, job(state)), owners_in_turn(state, job(state))) == (back, ["ops", "db", "ops"])
+    assert has_come_back(state, job(state))
 
 
 @pytest.mark.parametrize(("namespaces", "is_linked"), [(None, True), (("default",), True), (("shop",), False)])

@@ -31,6 +31,7 @@ class Job:
     deleted_at: int = 0
     #: The number of the `apply` that has given it its owner.
     handover: int = 0
+    earlier_owners: frozenset[str] = frozenset()
     #: The owners that have lost it, and have not applied all their files without it since.
     former_owners: set[str] = field(default_factory=set)
     #: The slots that have succeeded. For the consumer of a queue: its items.
@@ -140,9 +141,8 @@ class Model(Judge):
             self.seen["a pause ends with its key"] += job.pause == "file" and "paused" not in table
             self.seen["a pause by hand meets paused = false"] += job.pause == "hand" and table.get("paused") is False
             if job.owner != commit.owner:
-                is_revert = commit.owner in job.former_owners and job.owner and not take_over
-                job.former_owners = (job.former_owners | (set() if is_revert else {job.owner})) - {commit.owner}
-                job.handover = self.applies
+                job.former_owners = (job.former_owners | {job.owner}) - {commit.owner}
+                job.handover, job.earlier_owners = self.applies, job.earlier_owners | {job.owner}
             job.owner, job.pause = commit.owner, job.pause_after(table)
             job.revise(definition(table))
 

@@ -54,8 +54,10 @@ def check_handovers(model: Model, commit: Commit, staying: set[str], *, take_ove
         is_claim = commit.owner in job.former_owners and job.owner not in ("", commit.owner) and not take_over
         theirs = {each.name for each in model.jobs.values() if each.owner == job.owner}
         listed = {each for each in commit.jobs if each in model.jobs or not model.can_return(commit.owner, each)}
-        handovers = {model.jobs[each].handover for each in theirs if commit.owner in model.jobs[each].former_owners}
-        looks_like_revert = theirs == listed and len(handovers) == 1
+        lacking = [model.jobs[each] for each in theirs - listed]
+        claimed = [model.jobs[each] for each in theirs & listed if commit.owner in model.jobs[each].former_owners]
+        is_whole = listed <= theirs and all(each.owner in each.earlier_owners for each in lacking)
+        looks_like_revert = is_whole and len({each.handover for each in (*claimed, *lacking)}) == 1
         if is_claim and not looks_like_revert:
             model.check(name in staying, "a copied job stays with its new owner", name)
             model.seen["a copied job stays"] += job.repository != commit.repository

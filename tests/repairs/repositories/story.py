@@ -165,7 +165,14 @@ class Story:
 
     def is_bad_rename(self, commit: Commit) -> bool:
         """Return True in the cases of docs/reference/file-rules.md in which a rename, or its revert, is refused."""
-        busy = [run.job for run in self.model.live.values()]
+        busy, jobs = [run.job for run in self.model.live.values()], self.model.jobs
+        for job in [job for job in jobs.values() if job.owner == commit.owner and job.name not in commit.jobs]:
+            former = [
+                commit.jobs[then["name"]] for then in job.revisions if then["name"] in commit.jobs.keys() - jobs.keys()
+            ]
+            is_doubled = any(table["command"] == job.table["command"] for table in former)
+            if is_doubled and job not in self.model.moves(commit).values():
+                return True
         return any(job in busy or name in self.model.jobs for name, job in self.model.moves(commit).items())
 
     def prunes_upstream(self, commit: Commit) -> bool:

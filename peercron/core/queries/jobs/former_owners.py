@@ -30,6 +30,12 @@ def owned_since(state: ClusterState, job: Job) -> int:
     return since
 
 
+def has_come_back(state: ClusterState, job: Job) -> bool:
+    """Return whether the job's owner has had it before, and another one in between."""
+    *earlier, owner = owners_in_turn(state, job)
+    return owner in earlier
+
+
 def owners_in_turn(state: ClusterState, job: Job) -> list[str]:
     """Return the owners that the job has had, one for each handover. The present one is the last."""
     owners = [*(each.definition.owner for each in state.revisions.get(job.uid, ())), job.definition.owner]
