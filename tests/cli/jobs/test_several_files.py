@@ -59,7 +59,7 @@ def test_prune_covers_the_owners_of_all_files(
     shell.ok("apply", "-f", ".", "--prune")
     assert jobs(shell) == {"a": before["a"], "c": before["c"], "e": before["e"], "new": before["old"]}
     note, last = shell.ok("plan", "-f", ".", "--prune", "--detailed-exitcode").splitlines()
-    assert (note.startswith("note: job e of the owner z is in none of these files"), last) == (True, "no change")
+    assert ("jobs of the owner z, which stay: e;" in note, last) == (True, "no change")
 
 
 def test_bad_input_changes_nothing_and_names_its_file(shell: Shell) -> None:

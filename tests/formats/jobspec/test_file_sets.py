@@ -196,3 +196,13 @@ def test_programs_get_the_file_before_a_key_path_only_if_there_are_several() -> 
     named = open_file_set(["a.toml", "b.toml"]).with_file_names(error)
     assert [problem.path for problem in named.problems] == ["b.toml: jobs[0].every", "prune"]
     assert open_file_set(["a.toml"]).with_file_names(error).problems == error.problems
+
+
+@pytest.mark.parametrize(
+    ("heads", "more_owners"),
+    [(["web"], None), (["web", "web"], None), (["web", "db"], ["web", "db"]), (["", "db"], ["db"])],
+)
+def test_files_name_their_owners_without_prune_too(heads: list[str], more_owners: list[str] | None) -> None:
+    for number, owner in enumerate(heads):
+        write(f"{number}.toml", f'owner = "{owner}"\n' * bool(owner), job(f"j{number}"))
+    assert open_file_set(["."]).document_to_send(prune=False).get("more_owners") == more_owners
