@@ -148,6 +148,7 @@ LEVEL_2_TEXTS: Final[dict[str, str]] = {
     "concurrency_range": "concurrency: wants 0 (any number) to {0}",
     "per_node_with_mode": "concurrency: per_node has no meaning with mode {0}, which says where a run goes",
     "invalid_lock_name": "lock: wants namespace/name, not {0!r}",
+    "queue_name_invalid": "queue: {0} is not the name of a queue",
     "after_with_trigger": "after: cannot stand beside schedule, every or at: the ends of other jobs are the slots of this one",
     "after_max": "after: wants at most {0} jobs, each once",
     "invalid_after": "after: {0!r} is not the name of a job",
