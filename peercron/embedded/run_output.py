@@ -8,6 +8,7 @@ from __future__ import annotations
 import io
 import logging
 import sys
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -32,7 +33,7 @@ class _Stream:
     """Replaces sys.stdout or sys.stderr. The original stream gets the output of no run, or with `echo` all output."""
 
     def __init__(self, original: Any, *, echo: bool) -> None:
-        self.original, self._echo = original, echo
+        self.original, self.echo = original, echo
         self._stream: Any = _Nowhere() if original is None else original
 
     def write(self, text: str) -> Any:
@@ -40,7 +41,7 @@ class _Stream:
         if receive is None:
             return self._stream.write(text)
         receive(text)
-        return self._stream.write(text) if self._echo else len(text)
+        return self._stream.write(text) if self.echo else len(text)
 
     def writelines(self, texts: Iterable[str]) -> None:
         for text in texts:
@@ -48,6 +49,18 @@ class _Stream:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._stream, name)
+
+
+#: The latest replacements. Python 3.11's `print` holds no reference to its stream, so it crashes the process if another
+#: thread frees that stream meanwhile.
+_STREAMS: Final[deque[_Stream]] = deque(maxlen=16)
+
+
+def _replacement(original: Any, *, echo: bool) -> _Stream:
+    stream = next((each for each in list(_STREAMS) if each.original is original and each.echo == echo), None)
+    if stream is None:
+        _STREAMS.append(stream := _Stream(original, echo=echo))
+    return stream
 
 
 class _LogHandler(logging.Handler):
@@ -123,7 +136,7 @@ class RunOutput:
                 self._end()
 
     def _begin(self) -> None:
-        sys.stdout, sys.stderr = _Stream(sys.stdout, echo=self._echo), _Stream(sys.stderr, echo=self._echo)
+        sys.stdout, sys.stderr = _replacement(sys.stdout, echo=self._echo), _replacement(sys.stderr, echo=self._echo)
         _collect_log_records()
         logger = logging.getLogger(_JOB_LOGGER)
         if logger.level == logging.NOTSET:

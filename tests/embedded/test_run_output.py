@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextvars
 import logging
 import sys
+import weakref
 
 import pytest
 
@@ -63,3 +64,12 @@ def test_the_application_can_print_while_a_job_runs(monkeypatch: pytest.MonkeyPa
     assert "".join(stream.texts) == "application\n"
     assert output == ["of ", "the job"]
     assert sys.stderr is None
+
+
+def test_the_replaced_stream_outlives_its_run_for_a_print_in_another_thread() -> None:
+    output = RunOutput()
+    with output.sent_to(len):
+        stream = weakref.ref(sys.stdout)
+    assert stream() is not None
+    with output.sent_to(len):
+        assert sys.stdout is stream()
