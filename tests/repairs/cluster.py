@@ -99,7 +99,7 @@ class Cluster:
 
     def enter(self, *args: str, stdin: str = "") -> Result:
         """Run the command line against the cluster."""
-        environ = {"PEERCRON_ADDR": self._url, "TZ": "UTC"}
+        environ = {"PEERCRON_ADDR": self._url, "TZ": "UTC", "PEERCRON_TIMEOUT": "10m"}
         result = self._run(asyncio.to_thread(CliRunner().invoke, cli, args, input=stdin, env=environ))
         for error in (*self._errors, result.exception):
             if isinstance(error, Exception):
