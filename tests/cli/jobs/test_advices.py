@@ -188,7 +188,7 @@ NOTES: Final = {
         ['+params = {db = "test"}'],
         {"params": {"db": "test"}},
     ),
-    # What the cluster lacks.
+    # These notes are about things that the cluster lacks.
     "no pool": Case(job('pool = "db"'), "peercron pool set db SIZE", [IT]),
     "no channel": Case(job('notify = {to = ["chat"]}'), "peercron channel set chat …", [IT]),
     "no receiver": Case(
@@ -478,7 +478,7 @@ REFUSALS: Final = {
         "file",
         [('target = "http://127.0.0.1:9/"', f'{IT} = "/run/chat"')],
     ),
-    # What the cluster has.
+    # These notes are about things that the cluster has.
     "no calendar": Case(job(CALENDAR), "peercron calendar set open FILE", [IT]),
     "a pruned job with a step": Case(
         EMPTY,
