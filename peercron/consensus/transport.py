@@ -24,6 +24,7 @@ from peercron.errors import PeerRejected
 from peercron.formats.service_steps import received, step_views
 from peercron.formats.wire.frames import Claim, Credentials
 from peercron.formats.wire.untyped_msgpack import pack
+from peercron.system import periodic
 from peercron.system.background_tasks import start_task
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import join_address, split_address
@@ -347,7 +348,7 @@ class Transport:
     async def _check_connections(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
-            await asyncio.sleep(KEEP_ALIVE_S)
+            await periodic.pause(KEEP_ALIVE_S)
             now_s = loop.time()
             for connection in self._all_connections():
                 connection.check(now_s)

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from peercron.clock import Clock
+from peercron.system import periodic
 from peercron.system.net.address import is_ip_address, is_loopback, is_unspecified, split_address
 from peercron.system.net.host_addresses import host_addresses, is_missing_address, look_up, source_towards
 from peercron.system.telemetry.recent_warnings import PROBLEMS
@@ -70,7 +71,7 @@ class Listeners:
             await self.check()
             if all(_is_fixed(port) and not self._problems[port.address] for port in self._ports):
                 return
-            await asyncio.sleep(CHECK_S)
+            await periodic.pause(CHECK_S)
 
     async def check(self) -> None:
         """Open and close sockets once."""

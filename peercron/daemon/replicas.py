@@ -25,6 +25,7 @@ from peercron.node.membership.rejoin import RECOVERED_ELSEWHERE, prepare_rejoin
 from peercron.node.membership.successor import PREDECESSOR, as_successor
 from peercron.node.membership.survivors import Step, Survivor
 from peercron.node.open_data_dir import DISCARDING, discard_founding
+from peercron.system import periodic
 from peercron.system.config.settings import Settings
 from peercron.system.host.file_status import exists
 from peercron.system.net.tls.certificates import NodeCertificates
@@ -135,7 +136,7 @@ class Replica:
         try:
             while not self.recovers:
                 self._clear_notes()
-                await asyncio.sleep(LOOK_S)
+                await periodic.pause(LOOK_S)
                 if self._node.membership.own.had_leader:
                     self.recovers = await self._without_leader()
         finally:

@@ -13,6 +13,7 @@ from peercron.core.model.task_kinds import ClassTask
 from peercron.errors import ProposalError
 from peercron.execution.attached.application import Application
 from peercron.node.jobs_from_modules import PROPOSAL_S, ReplicatedState, module_of
+from peercron.system import periodic
 
 #: A class process starts this long before a slot, so that the run does not wait for its imports.
 AHEAD_S: Final = 5.0
@@ -54,7 +55,7 @@ async def define_declared_jobs(
 async def prepare_for_slots(application: Application, cluster: ReplicatedState, clock: Clock) -> None:
     """Keep a class process ready shortly before each slot of a declared job that needs one."""
     while True:
-        await asyncio.sleep(CHECK_S)
+        await periodic.pause(CHECK_S)
         keys = application.modules.job_keys()
         for start in range(0, len(keys), JOBS_PER_TURN):
             for target in _due_soon(cluster.state, keys[start : start + JOBS_PER_TURN], clock.wall_ms()):

@@ -14,6 +14,7 @@ from peercron.execution.attached.processes import AttachedProcesses
 from peercron.node.cluster_clock import ClusterClock
 from peercron.node.proposals import Submit
 from peercron.node.state_machine import StateMachine
+from peercron.system import periodic
 
 log = logging.getLogger(__name__)
 
@@ -211,7 +212,7 @@ class PlannerLoop:
             self._timer, self._checks_next = asyncio.get_running_loop().call_soon(self._check), True
 
     def _check_after(self, delay_s: float) -> None:
-        self._timer = asyncio.get_running_loop().call_later(delay_s, self._check)
+        self._timer = periodic.call_within(delay_s, self._check)
 
     def _cancel_timer(self) -> None:
         if self._timer is not None:

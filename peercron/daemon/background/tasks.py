@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
 from typing import Final
 
 from peercron.alerts.mail import mail_settings
@@ -35,6 +35,7 @@ from peercron.execution.process_attempts import file_stem
 from peercron.node.cooperative_iteration import filter_cooperatively
 from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
+from peercron.system.periodic import repeating
 
 log = logging.getLogger(__name__)
 
@@ -150,26 +151,3 @@ async def delete_expired_jobs(node: NodePort, clock: Clock) -> None:
                 return
             if isinstance(result, BaseException):
                 raise result
-
-
-@asynccontextmanager
-async def repeating(action: Callable[[], Awaitable[object]], every_s: float) -> AsyncIterator[None]:
-    """Call an async function repeatedly while the `async with` block runs, with a pause of `every_s` before each call.
-
-    An unexpected error is logged, and the next call follows as usual.
-    """
-
-    async def repeat() -> None:
-        while True:
-            await asyncio.sleep(every_s)
-            try:
-                await action()
-            except Exception:
-                log.exception("background_action_failed", extra={"action": action.__qualname__})
-
-    task = asyncio.get_running_loop().create_task(repeat())
-    try:
-        yield
-    finally:
-        task.cancel()
-        await asyncio.wait([task])

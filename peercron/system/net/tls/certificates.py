@@ -11,6 +11,7 @@ from typing import Final, Protocol
 
 from peercron.clock import SystemClock
 from peercron.errors import ConfigError
+from peercron.system import periodic
 from peercron.system.net.address import is_loopback, split_address
 from peercron.system.net.tls.certificate_files import CertificateFiles
 from peercron.system.net.tls.contexts import MS_PER_DAY, Loaded
@@ -131,11 +132,7 @@ class NodeCertificates:
     async def watch(self) -> None:
         """Read the files again when they change, and every CHECK_S seconds while they cannot be used."""
         while self._version is not None:
-            try:
-                async with asyncio.timeout(CHECK_S):
-                    await self._reload.wait()
-            except TimeoutError:
-                pass
+            await periodic.pause(CHECK_S, unless=self._reload.wait)
             version = await asyncio.to_thread(self._source.version)
             if self._reload.is_set() or version != self._version or self.problem:
                 self._reload.clear()
