@@ -3,6 +3,8 @@
 The driver works in turns. A turn runs when a message or a proposal needs one, or when the replica's timer is due. Each
 turn runs one step of the replica and sends the messages that need no flush (`Output.early`). Then it flushes the
 journal once, sends the other messages, and wakes the callers that wait for a result.
+
+The only member of a cluster rests while its node is idle: instead of heartbeats, it has one turn on each shared tick.
 """
 
 from __future__ import annotations
@@ -18,7 +20,9 @@ from peercron.consensus.messages import ELECTION_MESSAGES, ProtocolError
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshotter import SEGMENT_BYTES_MAX, SNAPSHOT_JOURNAL_BYTES, Snapshotter
 from peercron.consensus.step_output import Output
+from peercron.core.model.members import Seat
 from peercron.errors import NoLeader, PeercronError
+from peercron.system import periodic
 from peercron.system.host.full_disk_errors import is_no_room
 from peercron.system.telemetry.counters import Counters
 
@@ -90,8 +94,10 @@ class Driver:
         #: Connected peer -> when its last message arrived, in monotonic seconds.
         self.heard_s: dict[str, float] = {}
         self.turns = 0
-        #: Called for each turn and each message, so at least once in each heartbeat interval while there is a leader.
+        #: Called for each turn and each message: at least once in each heartbeat interval, unless the driver rests.
         self.on_activity: Callable[[], None] = lambda: None
+        #: Asked after each turn of an only member. True: the listener needs no turn for each heartbeat interval.
+        self.is_idle: Callable[[], bool] = lambda: False
         self._loop = asyncio.get_running_loop()
         self._turn_scheduled = self._in_turn = self._is_closed = False
         self._timer: asyncio.TimerHandle | None = None
@@ -130,6 +136,19 @@ class Driver:
             self._turn_scheduled = True
             self._loop.call_soon(self._turn)
 
+    @property
+    def rests(self) -> bool:
+        """True: unless something schedules a turn, the next one comes with the shared tick."""
+        return self.replica.may_rest and self.is_idle()
+
+    def change_members(self, seats: tuple[Seat, ...]) -> str | None:
+        """Change the members; see `Replica.change`. The change gets the time of this call, also after a rest."""
+        now_s = self._clock.monotonic()
+        self.replica.kernel.set_time(now_s)
+        self.replica.clocks.read(self._clock.wall_ms(), now_s)
+        self.schedule_turn()
+        return self.replica.change(seats)
+
     async def read_barrier(self, deadline_s: float, *, urgent: bool = True) -> None:
         """Wait until the state of this node holds every write that any node acknowledged before this call.
 
@@ -141,6 +160,8 @@ class Driver:
             NoLeader: no leader answered in time, this node did not catch up in time, or this node has halted.
         """
         while self.halt_reason is None and self._clock.monotonic() < deadline_s:
+            if self.replica.is_current_alone:
+                return
             index = await self._read_index(deadline_s, urgent=urgent)
             if index is not None:
                 await self._wait_applied(index, deadline_s)
@@ -244,18 +265,20 @@ class Driver:
         try:
             self._listener.before_turn()
             out = self._step(transport)
+            self.replica.after_flush(out)
         except Exception as error:  # noqa: BLE001 - after any error, nothing more may be acknowledged
             self._halt(error)
             return
         if out.more:
             self.schedule_turn()
-        self._start_timer()
         try:
             self._deliver(out)
         except Exception as error:
             # The listener has failed, but the consensus is intact. Do not halt, because the peers need this member.
             log.exception("turn_listener_failed")
             self.listener_error = f"{type(error).__name__}: {error}"
+        if self.halt_reason is None:
+            self._start_timer()
         if self._snapshotter.is_due:
             self.take_snapshot()
 
@@ -291,6 +314,11 @@ class Driver:
             self._listener.mail(peer, kind, body)
 
     def _start_timer(self) -> None:
+        if self.rests:
+            if self._timer is None:
+                self._timer = periodic.call_within(periodic.TICK_S, self._on_timer)
+                self._timer_due_s = self._clock.monotonic() + self._timer.when() - self._loop.time()
+            return
         due_s = self.replica.next_due_s()
         if self._timer is None or due_s < self._timer_due_s - 0.001 or self._timer_due_s < self._clock.monotonic():
             self._stop_timer()

@@ -341,6 +341,12 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
             if is_awaited or self.now_s >= self._announce_at_s:
                 self._announce_commit()
 
+    def commit_all(self) -> None:
+        """Commit the whole log without an answer of any peer, and apply entries as `tick` does."""
+        self._SyncObj__raftCommitIndex = self.journal.last[0]
+        self.journal.setRaftCommitIndex(self.commit)
+        self._SyncObj__applyLogEntries()
+
     def await_entry(self, index: int) -> None:
         """Note that a follower waits for the entry at `index`, so that `tick` announces its commit without delay."""
         self._awaited_index = max(self._awaited_index, index)

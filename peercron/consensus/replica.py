@@ -278,6 +278,13 @@ class Replica:
         output.more = self._needs_step()
         return output
 
+    def after_flush(self, output: Output) -> None:
+        """End the turn of `output`. An only member now commits and applies what it has appended, and saves a step."""
+        kernel = self.kernel
+        if kernel.commit < self.journal.last[0] and self.is_current_alone and not self.journal.dirty:
+            kernel.commit_all()
+            output.more = self._needs_step()
+
     def _needs_step(self) -> bool:
         """Return whether there is work left, so that another step must follow at once."""
         kernel = self.kernel
@@ -293,6 +300,21 @@ class Replica:
         return max(self.kernel.election_deadline_s, self._election_rules.retry_at_s)
 
     # State of the replica.
+
+    @property
+    def is_alone(self) -> bool:
+        """True: this member leads and is the only one. A learner counts, and so does an uncommitted removal."""
+        return self.kernel.noop_applied and len(self._membership.acting.seats) == 1 and self._membership.settled
+
+    @property
+    def is_current_alone(self) -> bool:
+        """True: this only member has applied all committed entries, so a read needs no step."""
+        return self.is_alone and self.kernel.applied == self.kernel.commit
+
+    @property
+    def may_rest(self) -> bool:
+        """True: no step is due by time, whatever `next_due_s` says, because nobody waits for a heartbeat."""
+        return self.is_alone and not self._outbox.connected and not self._transfer.active
 
     @property
     def configuration(self) -> Configuration:

@@ -25,6 +25,7 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.consensus.step_output import Output
 from peercron.consensus.transport import Transport
+from peercron.core.model.members import Role, Seat
 from peercron.errors import DiskFull, NoLeader, TooOld
 from peercron.formats.wire.frames import Credentials, secret_key
 from tests.consensus.replica_harness import Timing, Values, caught_up_disk, command, voters
@@ -439,6 +440,76 @@ async def test_an_idle_leader_only_sends_heartbeats(clock: ManualClock) -> None:
     assert member.driver.counters.flush_s.count == flushes
     assert member.driver.counters.lag_s.count - timers <= 2 * len(beats), "its timer sleeps between two heartbeats"
     assert member.driver.counters.lag_s.sum < 0.1
+
+
+async def idle_only_member(clock: ManualClock) -> LoneDriver:
+    member = LoneDriver(clock)
+    member.driver.is_idle = lambda: True
+    await member.run(0.1)
+    assert member.driver.rests
+    return member
+
+
+async def test_an_only_member_syncs_and_applies_in_one_turn_and_reads_without_one(clock: ManualClock) -> None:
+    member = await idle_only_member(clock)
+    turns, applied_at_sync = member.driver.turns, []
+    member.disk.before = lambda _: applied_at_sync.extend(member.listener.machine.values)
+    member.replica.propose([(1, b"x")])
+    member.driver.schedule_turn()
+    await member.run()
+    await member.driver.read_barrier(soon())
+    assert (member.listener.machine.values, applied_at_sync, member.driver.turns - turns) == ([b"x"], [], 1)
+
+
+async def test_an_only_member_applies_nothing_that_its_disk_has_refused(clock: ManualClock) -> None:
+    member = await idle_only_member(clock)
+    member.disk.sync_fails = True
+    member.replica.propose([(1, b"x")])
+    member.driver.schedule_turn()
+    await member.run()
+    assert member.listener.machine.values == []
+    with pytest.raises(NoLeader):
+        await member.driver.read_barrier(soon())
+
+
+async def test_an_only_member_has_one_turn_a_second_unless_its_node_needs_more(clock: ManualClock) -> None:
+    member = await idle_only_member(clock)
+    turns, timers = member.driver.turns, member.driver.counters.lag_s.count
+    await member.run(3)
+    assert (member.driver.turns - turns, member.driver.counters.lag_s.count - timers) == (3, 3)
+    member.driver.is_idle = lambda: False
+    member.driver.schedule_turn()
+    await member.run(1)
+    assert member.driver.turns - turns >= 20
+
+
+async def test_a_learner_ends_the_rest_and_its_seat_has_the_time_of_the_change(clock: ManualClock) -> None:
+    member = await idle_only_member(clock)
+    member.replica.may_date_changes = lambda: True
+    clock.advance(30.0)
+    seats = member.replica.configuration.seats
+    assert member.driver.change_members((*seats, Seat("b", "b", "b:1", Role.LEARNER, Role.LEARNER))) is None
+    assert member.replica.configuration.at_ms == clock.wall_ms()
+    assert not member.replica.is_alone, "a seat counts before its commit"
+    await member.run(0.1)
+    assert not member.driver.rests
+    member.driver.peer_connected("b")
+    await member.run(0.5)
+    assert len(member.take("append_entries")) >= 8
+    assert member.driver.change_members(seats) is None
+    assert not member.replica.is_alone, "the removal is not committed"
+    member.driver.peer_disconnected("b")
+    await member.run()
+    assert member.driver.rests
+
+
+async def test_a_proposal_that_waits_for_a_transfer_keeps_an_only_member_awake(clock: ManualClock) -> None:
+    member = await idle_only_member(clock)
+    member.replica.transfer_leadership(None, clock.monotonic() + 0.2)
+    member.replica.propose([(1, b"x")])
+    member.driver.schedule_turn()
+    await member.run(0.4)
+    assert (member.listener.machine.values, member.driver.rests) == ([b"x"], True)
 
 
 async def test_the_silence_of_a_leader_counts_unless_this_process_was_stalled(clock: ManualClock) -> None:

@@ -102,6 +102,10 @@ class Driver:
     def schedule_turn(self) -> None:
         self.kicks += 1
 
+    def change_members(self, seats: tuple[Seat, ...]) -> str | None:
+        self.schedule_turn()
+        return self.replica.change(seats)
+
 
 def driver(*names: str, there: str | None = None, **roles: Role) -> Driver:
     """Return the driver of leader `a`.

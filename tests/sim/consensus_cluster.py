@@ -210,6 +210,7 @@ class Member:
         world = self.world
         replica.journal.flush()
         self.send(out.late)
+        replica.after_flush(out)
         payloads, self.new_payloads = self.new_payloads, []
         for payload in payloads:
             world.seen(self, payload)
@@ -220,7 +221,7 @@ class Member:
         grown = world.compact_every and replica.kernel.applied - replica.storage.snapshot_index > world.compact_every
         if grown or replica.storage.snapshot_wanted:
             self._snapshot(replica)
-        self.due_s = replica.next_due_s()
+        self.due_s = float("inf") if replica.may_rest else replica.next_due_s()
         self.turn_by(world.now_s if out.more else max(self.due_s, world.now_s + 0.001))
 
     def before_flush(self, out: Output) -> None:
@@ -431,9 +432,16 @@ class World:
         """Start a linearizable read. Returns a function that returns False while the read waits for its answer."""
         self.proposed += 1
         token, read_id = self.proposed, (member.name, member.boot, self.proposed)
+
+        def ask(replica: Replica) -> None:
+            if replica.is_current_alone:  # as the driver does
+                self.read_answered(member, token, replica.kernel.applied)
+            else:
+                replica.read(token)
+
         if member.up:
             self._reads_waiting[read_id] = set(self.acknowledged)
-            member.guarded(lambda replica: replica.read(token))
+            member.guarded(ask)
             member.turn_soon()
         return lambda: read_id not in self._reads_waiting
 

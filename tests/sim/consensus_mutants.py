@@ -77,6 +77,14 @@ class CommitsAlone(Replica):
         return super().step(now_s, wall_ms, late=late)
 
 
+class AloneWithOtherVoters(Replica):
+    """A leader takes the short cuts of an only member, although there are other voters."""
+
+    @property
+    def is_alone(self) -> bool:
+        return self.kernel.noop_applied
+
+
 class ForgetsVotes(Journal):
     """Keeps term and vote only in memory."""
 
@@ -227,6 +235,11 @@ MUTANTS: dict[str, tuple[Any, Any, str]] = {
         lambda: kinds(replica_type=CommitsAlone),
         scenes.old_leader_misses_two_terms,
         "state machine safety",
+    ),
+    "takes the only member's short cut with a second voter": (
+        lambda: kinds(replica_type=AloneWithOtherVoters),
+        scenes.one_of_two_voters_writes_and_is_lost,
+        "lost",
     ),
     "votes twice in a term": (part("Elections", VotesTwice), scenes.two_campaign_in_one_term, "election safety"),
     "votes for older logs": (part("Elections", VotesForOldLogs), scenes.only_an_old_log_campaigns, "SafetyViolation"),

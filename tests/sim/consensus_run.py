@@ -21,6 +21,7 @@ from typing import Any
 from peercron.consensus.configurations import decode
 from peercron.consensus.journal_frames import HEADER
 from peercron.consensus.log_entry import CONFIGURATION
+from peercron.consensus.replica import Replica
 from peercron.core.model.members import Role, Seat
 from tests.sim.check_fault_letters import check_letters
 from tests.sim.consensus_cluster import Member, World
@@ -114,7 +115,7 @@ def _inject(world: World, fault: str) -> None:
         for place in range(world.rng.choice([0, 0, 15])):
             # Proposals to the member that is cut off. Often it is the leader.
             world.at(world.now_s + place * 0.01, lambda: world.propose(world.members[alone]))
-    elif fault == "a":
+    elif fault == "a" and len(names) > 1:
         a, b = world.rng.sample(names, 2)
         world.block(a, b)
     elif fault == "k" and up:
@@ -191,9 +192,15 @@ def _change_members(world: World) -> None:
         seat = dice.choice(seats)
         other = Role.VOTER if seat.role is Role.WITNESS else Role.WITNESS
         seats = tuple(replace(s, role=other) if s == seat and s.role is not Role.LEARNER else s for s in seats)
+
+    def change(replica: Replica) -> None:
+        if replica.may_rest:
+            leader.turn_soon()
+        replica.change(seats)
+
     for wait_s in (0, 0.3, 1.0):
         # The leader may refuse the first try. So the change is requested three times.
-        world.at(world.now_s + wait_s, lambda: leader.guarded(lambda replica: replica.change(seats)))
+        world.at(world.now_s + wait_s, lambda: leader.guarded(change))
     leader.turn_soon()
 
 

@@ -194,3 +194,13 @@ def removed_members_restart_together(scene: Scene) -> None:
     scene.keep_only(scene.first)
     scene.second.start()
     scene.write_at_successor()
+
+
+def one_of_two_voters_writes_and_is_lost(scene: Scene) -> None:
+    scene.keep_only(scene.first, scene.second)
+    scene.loses = lambda sender, *_: sender is scene.first
+    scene.write(scene.first, 3)
+    scene.first.kill()
+    scene.first.disk.files.clear()
+    scene.first.disk.synced.clear()
+    scene.first.start()

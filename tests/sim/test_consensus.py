@@ -8,10 +8,12 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Iterator
 
 import pytest
 
+from peercron.consensus.replica import Replica
 from tests.sim.consensus_mutants import MUTANTS, Unguarded, UnguardedJournal
 from tests.sim.consensus_run import EVERYTHING, Result, run
 from tests.sim.consensus_scenes import an_append_is_repeated_after_later_ones, play
@@ -50,6 +52,25 @@ def test_no_write_is_lost_and_all_members_agree(faults: str, members: int, seeds
 @pytest.mark.parametrize("members", [1, 2])
 def test_clusters_of_one_and_two_lose_no_write(members: int) -> None:
     assert [result for result in runs("kdcls", members, 5) if not result.sound] == []
+
+
+@pytest.mark.parametrize("seeds", [4, pytest.param(40, marks=pytest.mark.exhaustive)], ids=["few", "many"])
+def test_a_cluster_of_one_that_grows_and_shrinks_loses_no_write(seeds: int) -> None:
+    changes = Counter()
+
+    class Counting(Replica):
+        was_alone = None
+
+        def after_flush(self, output) -> None:
+            super().after_flush(output)
+            if self.kernel.noop_applied:
+                changes[self.was_alone, self.is_alone] += 1
+                self.was_alone = self.is_alone
+
+    results = [run(seed, "mmmmmmpkdcls", 1, replica_type=Counting) for seed in range(seeds)]
+    assert [result for result in results if not result.sound] == []
+    assert changes[True, False] > 0
+    assert changes[False, True] > 0
 
 
 def test_writes_are_lost_and_members_diverge_without_the_checks_around_pysyncobj(any_seed: int) -> None:

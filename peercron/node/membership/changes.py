@@ -225,10 +225,9 @@ class MembershipChanges:
         why = objection(before, seats, replica.me)
         if why is not None:
             raise Refused("not_ready", why)
-        why = replica.change(seats)
+        why = self._driver.change_members(seats)
         named = ", ".join(f"{self._name_of(s) if s in before.seats else s.name} {s.role}" for s in seats)
         log.info("members_changing", extra={"seats": named, "waits_for": why or "its commit"})
-        self._driver.schedule_turn()
 
     async def _wait(self) -> None:
         try:
