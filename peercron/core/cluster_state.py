@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from peercron.core.command_result import Verdict
@@ -44,6 +44,7 @@ from peercron.core.model.unrepaired_flows import UnrepairedFlow
 from peercron.core.model.watched_files import SeenFile
 from peercron.core.model.workers import Worker, WorkerIndex, queue_of_group
 from peercron.core.stored_format import since
+from peercron.first_use import dataclass
 
 #: Kinds of events that the history file keeps, because they can explain what happened to runs.
 INCIDENT_KINDS: Final = frozenset({"member", "cluster", "group"})

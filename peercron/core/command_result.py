@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.reasons import coded
 from peercron.core.stored_format import tagged, values_since
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 
 
 @values_since(locked=2, deadlock=2, unknown_outcome=2)

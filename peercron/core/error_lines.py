@@ -14,6 +14,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from peercron.core.terminal_text import shown_line
+from peercron.first_use import lazy_pattern
 
 #: The error line is searched in this many bytes at the end of an output. Java's longest stack traces fit.
 SEARCHED_BYTES_MAX: Final = 64 * 1024
@@ -48,7 +49,7 @@ class ErrorLine(NamedTuple):
 
 
 def _any_of(*patterns: str) -> re.Pattern[str]:
-    return re.compile("|".join(patterns), re.ASCII)
+    return lazy_pattern("|".join(patterns), re.ASCII)
 
 
 #: These match at the start of a row without its indentation.

@@ -7,9 +7,10 @@ from typing import Final
 
 from peercron.core import rules
 from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.first_use import lazy_pattern
 
 DEFAULT_NAMESPACE: Final = "default"
-_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
+_NAME = lazy_pattern(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 #: Letters beyond ASCII. This list is fixed, because Python versions disagree on which characters are letters, and
 #: members may run different versions. The ranges leave out spaces, control characters, surrogates and private
 #: characters. They also leave out most invisible characters, punctuation and symbols.

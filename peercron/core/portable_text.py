@@ -10,6 +10,7 @@ from typing import Final
 
 from peercron.core import rules
 from peercron.core.limits import JSON_DEPTH_MAX
+from peercron.first_use import lazy_pattern
 
 #: What Unicode 14 has as control, format, separator (but the space), surrogate, private use or noncharacter.
 _UNPRINTABLE_RANGES: Final = (
@@ -21,9 +22,9 @@ _UNPRINTABLE_RANGES: Final = (
     r"\U000bfffe-\U000bffff\U000cfffe-\U000cffff\U000dfffe-\U000dffff\U000e0001\U000e0020-\U000e007f"
     r"\U000efffe-\U0010ffff"
 )
-_UNPRINTABLE: Final = re.compile(f"[{_UNPRINTABLE_RANGES}]")
+_UNPRINTABLE: Final = lazy_pattern(f"[{_UNPRINTABLE_RANGES}]")
 #: A string of JSON, even without its closing quote, or a bracket.
-_STRING_OR_BRACKET: Final = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"?|[\[\]{}]', re.DOTALL)
+_STRING_OR_BRACKET: Final = lazy_pattern(r'"[^"\\]*(?:\\.[^"\\]*)*"?|[\[\]{}]', re.DOTALL)
 _DEPTH_CHANGE: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
 
 

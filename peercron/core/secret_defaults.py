@@ -9,21 +9,23 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from peercron.first_use import lazy_pattern
+
 #: As in `system.redaction`: a shorter value is never masked, and one below the second length only for its name.
 _SECRET_CHARS_MIN, _LONG_CHARS_MIN = 4, 8
 _FLAGS: Final = frozenset({"true", "false", "none", "null"})
-_SECRET_NAME: Final = re.compile(
+_SECRET_NAME: Final = lazy_pattern(
     r"PASS|PWD|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|(^|_)(PIN|PW)($|_)", re.IGNORECASE | re.ASCII
 )
 #: Matches a string of JSON with the colon that makes it a key, or another value.
-_IN_JSON: Final = re.compile(r'"((?:[^"\\]|\\.)*+)"(:?)|[^ ,\[\]{}"]++')
+_IN_JSON: Final = lazy_pattern(r'"((?:[^"\\]|\\.)*+)"(:?)|[^ ,\[\]{}"]++')
 #: Matches a letter beyond ASCII, also as JSON writes it.
-_OTHER_LETTER: Final = re.compile(r"[^\x00-\x7f]|\\u[0-9a-f]{4}")
+_OTHER_LETTER: Final = lazy_pattern(r"[^\x00-\x7f]|\\u[0-9a-f]{4}")
 #: Matches words, paths, dates, and URLs without a login or a query; or else mail addresses.
-_PLAIN: Final = re.compile(r"(?:[\w ./,+*%~-]|:(?=[\d/]))*+|[\w ,.+@-]*+", re.ASCII)
-_LONG_WORD: Final = re.compile(rf"[A-Za-z0-9]{{{_LONG_CHARS_MIN},}}")
+_PLAIN: Final = lazy_pattern(r"(?:[\w ./,+*%~-]|:(?=[\d/]))*+|[\w ,.+@-]*+", re.ASCII)
+_LONG_WORD: Final = lazy_pattern(rf"[A-Za-z0-9]{{{_LONG_CHARS_MIN},}}")
 #: Matches letters, digits or a duration. A token mixes letters and digits.
-_PLAIN_WORD: Final = re.compile(r"[A-Za-z]++|[0-9]++|(?:[0-9]++(?:ms|[dhms]))++")
+_PLAIN_WORD: Final = lazy_pattern(r"[A-Za-z]++|[0-9]++|(?:[0-9]++(?:ms|[dhms]))++")
 
 
 def is_secret_default(name: str, text: str) -> bool:

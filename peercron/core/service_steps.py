@@ -10,11 +10,11 @@ True
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Literal
 
 from peercron.core.row_copies import replace
+from peercron.first_use import dataclass
 
 
 class Action(StrEnum):

@@ -6,11 +6,11 @@ digit, another one may stand for it.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from typing import Final
 
 from peercron.core.terminal_text import shown_lines
+from peercron.first_use import lazy_pattern
 
 #: A text with more different moves keeps its digits. Each move costs a pass over the text.
 MOVES_MAX: Final = 32
@@ -20,7 +20,7 @@ _DIGITS: Final = b"0123456789"
 _STAND_INS: Final = bytes(range(0x10, 0x1A))
 _HIDE: Final = bytes.maketrans(_DIGITS, _STAND_INS)
 #: The sequences in which the value of a digit changes the text: moves and edits within a row, and ESC 8.
-_MOVE: Final = re.compile(rb"\x1b(?:\[[0-9][0-9;]*+[G`CaDKJXP@]|8)")
+_MOVE: Final = lazy_pattern(rb"\x1b(?:\[[0-9][0-9;]*+[G`CaDKJXP@]|8)")
 
 
 def shown_for_search(data: bytes, sought: str, is_wanted: Callable[[str], bool]) -> str:

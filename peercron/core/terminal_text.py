@@ -15,6 +15,8 @@ from functools import lru_cache
 from itertools import groupby
 from typing import Final
 
+from peercron.first_use import lazy_pattern
+
 #: A title, a hyperlink or an image that is longer, or that its line does not terminate, is shown as text.
 STRING_CHARS_MAX: Final = 4_096
 #: A terminal would have wrapped a longer row. So nothing in it is overwritten.
@@ -23,8 +25,8 @@ TAB_COLUMNS: Final = 8
 
 #: Control characters, other line ends, and changes of the direction of text.
 _CONTROLS: Final = r"\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069"
-_CONTROL: Final = re.compile(f"[{_CONTROLS}]")
-_TOKEN: Final = re.compile(
+_CONTROL: Final = lazy_pattern(f"[{_CONTROLS}]")
+_TOKEN: Final = lazy_pattern(
     rf"(?P<text>[^{_CONTROLS}]+)"
     r"|\x1b\[(?P<parameters>[0-?]{0,256})(?P<command>[ -/]{0,8}[@-~])?"
     rf"|\x1b[\]PX^_][^\x07\x1b\n]{{0,{STRING_CHARS_MAX}}}(?:\x07|\x1b\\)"
@@ -32,10 +34,10 @@ _TOKEN: Final = re.compile(
     r"|.",
     re.DOTALL,
 )
-_COLOUR: Final = re.compile(r"\x1b\[[0-9;:]{0,256}m")
+_COLOUR: Final = lazy_pattern(r"\x1b\[[0-9;:]{0,256}m")
 #: Encloses the number of a cell's colour. No text has this character, because it is a control character.
 _MARK: Final = "\0"
-_NUMBERS: Final = re.compile("([0-9]*)[0-9;]*")
+_NUMBERS: Final = lazy_pattern("([0-9]*)[0-9;]*")
 #: These leave the row. So does the start of a string that is shown as text, which must not overwrite anything.
 _LEAVING: Final = frozenset({"\v", "\f", *(f"\x1b{final}" for final in "8DEMc]PX^_")})
 #: The commands of control sequences that leave the row.
@@ -45,7 +47,7 @@ _LEAVING_COMMANDS: Final = frozenset("ABEFHLMSTdefru")
 ROW_BREAK: Final = "\v"
 _LEAVING_CLASS: Final = "".join(sorted(_LEAVING_COMMANDS))
 #: The sequences and the control characters that change no cell and do not move the cursor.
-_IDLE_SEQUENCE: Final = re.compile(
+_IDLE_SEQUENCE: Final = lazy_pattern(
     r"\x1b(?:\[[0-9;:]{0,256}+m"
     rf"|\[(?![0-9;]{{0,256}}+[{_LEAVING_CLASS}G`CaDKJXP@])[0-?]{{0,256}}+(?:[ -/]{{0,8}}[@-~])?"
     rf"|[\]PX^_][^\x07\x1b\n]{{0,{STRING_CHARS_MAX}}}+(?:\x07|\x1b\\)"
@@ -57,14 +59,14 @@ _IDLE_CONTROLS: Final = [
     if _CONTROL.match(each) and each not in "\b\t\n\v\f\r\x1b"
 ]
 #: These two are applied when no idle sequence is left.
-_LEAVING_SEQUENCE: Final = re.compile(rf"\x1b(?:\[[0-9;]*+[{_LEAVING_CLASS}]|[^\[])")
-_RETURNING_SEQUENCE: Final = re.compile(r"\x1b\[[01]?G")
+_LEAVING_SEQUENCE: Final = lazy_pattern(rf"\x1b(?:\[[0-9;]*+[{_LEAVING_CLASS}]|[^\[])")
+_RETURNING_SEQUENCE: Final = lazy_pattern(r"\x1b\[[01]?G")
 #: `LongLine` shortens a longer run of spaces.
 _SPACES_MAX: Final = 16 << 20
 _ERASE_REST: Final = "\x1b[K"
 _ERASE_ROW: Final = "\x1b[2K"
 #: All characters outside of this class take one column.
-_MAYBE_NOT_NARROW: Final = re.compile(
+_MAYBE_NOT_NARROW: Final = lazy_pattern(
     r"[^\x00-\xac\xae-\u02ff\u0390-\u03a1\u03a3-\u0482\u2010-\u2027\u2190-\u2319\u2500-\u25fc\u2713-\u2718\u2800-\u28ff\ufffd]"
 )
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from heapq import heappop, heappush, merge
 from itertools import takewhile
 from types import MappingProxyType
@@ -55,6 +54,7 @@ from peercron.core.reconciler.slice_mode import LocalNode, SlicePlan, StartSlot,
 from peercron.core.reconciler.slice_mode import decide as decide_slices
 from peercron.core.schedule.slice_mode import slice_at
 from peercron.core.schedule.slots import slots_after
+from peercron.first_use import dataclass
 
 #: Number of workers in each group of a simulated jobs.toml.
 SIMULATED_WORKERS = 3

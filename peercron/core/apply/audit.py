@@ -39,6 +39,7 @@ from peercron.core.model.event_log import JOB, MOVE, MOVED_TO
 from peercron.core.model.resources import NOUNS
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.reasons import shortened
+from peercron.first_use import lazy_pattern
 from peercron.units import counted
 
 #: The commands that change application data; see `Command.is_data`.
@@ -50,7 +51,7 @@ _OF_RIGHTS: Final = frozenset(
 #: The commands that get an entry for each event of a job.
 _OF_MANY_JOBS: Final = frozenset({ApplyJobs, AdoptJobs, PurgeNamespace})
 #: Matches the part of a name before its slash, unless that is a pattern.
-_NAMESPACE: Final = re.compile(r"[^*?\[ ]+")
+_NAMESPACE: Final = lazy_pattern(r"[^*?\[ ]+")
 #: Fields that name what a command acts on. The audit log uses the first of them that is not empty.
 _NAMES: Final = (
     "name",

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import ENDS, begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.apply.shared_state_history import note_change
@@ -18,9 +16,10 @@ from peercron.core.model.shared_state import Key
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import is_expected
 from peercron.core.reasons import coded
+from peercron.first_use import lazy_pattern
 
 #: An integer in JSON, with the white space that editors and `echo` add.
-_NUMBER = re.compile(rb"\s*(-?(?:0|[1-9]\d{0,18}))\s*")
+_NUMBER = lazy_pattern(rb"\s*(-?(?:0|[1-9]\d{0,18}))\s*")
 
 
 @applies(PutKey)

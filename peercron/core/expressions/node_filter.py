@@ -14,7 +14,6 @@ If a node lacks a tag, the tag's value is the empty string.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from functools import lru_cache
 from typing import NamedTuple
@@ -22,10 +21,11 @@ from typing import NamedTuple
 from peercron.core.limits import WHERE_DEPTH_MAX, WHERE_LENGTH_MAX
 from peercron.core.model.members import MemberInfo
 from peercron.core.reasons import ReasonError, coded
+from peercron.first_use import lazy_pattern
 
 Test = Callable[[MemberInfo], bool]
 
-_TOKEN = re.compile(r"""\s*(?:(?P<text>"[^"]*"|'[^']*')|(?P<word>[A-Za-z_][A-Za-z0-9_.-]*)|(?P<mark>==|!=|[(),]))""")
+_TOKEN = lazy_pattern(r"""\s*(?:(?P<text>"[^"]*"|'[^']*')|(?P<word>[A-Za-z_][A-Za-z0-9_.-]*)|(?P<mark>==|!=|[(),]))""")
 _CONNECTIVES = frozenset({"and", "or", "not", "in"})
 
 

@@ -10,13 +10,13 @@ share. It runs Glushkov's automaton, whose time is at most the pattern's size ti
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple, NoReturn
 
 from peercron.core.limits import PATTERN_DEPTH_MAX, PATTERN_STEPS_MAX, PATTERNS_SIZE_MAX
 from peercron.core.reasons import ReasonError, coded
+from peercron.first_use import lazy_pattern
 
 #: Ranges of code points, each with its first and its last one.
 _Ranges = tuple[tuple[int, int], ...]
@@ -31,7 +31,7 @@ _CONTROLS: Final = {"n": "\n", "r": "\r", "t": "\t"}
 _REPEATS: Final = {"?": (0, 1), "*": (0, None), "+": (1, None)}
 #: Even the smallest match takes as long as this many steps.
 _STEPS_MIN: Final = 200
-_COUNT: Final = re.compile(r"\{([0-9]{1,9})(,([0-9]{1,9})?)?\}")
+_COUNT: Final = lazy_pattern(r"\{([0-9]{1,9})(,([0-9]{1,9})?)?\}")
 
 
 class _Characters(NamedTuple):

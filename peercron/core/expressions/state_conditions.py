@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import json
 import operator
-import re
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final, NoReturn
@@ -25,16 +24,17 @@ from peercron.core.limits import CONDITION_DEPTH_MAX, CONDITION_VALUE_BYTES_MAX
 from peercron.core.portable_text import is_too_deep, quoted
 from peercron.core.reasons import ReasonError, coded
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import lazy_pattern
 
 #: A function that takes (namespace, key), and returns the key's value, or None if the key does not exist.
 ReadKey = Callable[[str, str], bytes | None]
 
-_TOKEN: Final = re.compile(
+_TOKEN: Final = lazy_pattern(
     r"""\s*(?:(?P<number>\d+(?:\.\d+)?)|(?P<text>"(?:[^"\\]|\\.)*"|'[^'\\]*')|(?P<word>[A-Za-z_]\w*)"""
     r"""|(?P<sign><=|>=|==|!=|[<>()+\-*/%]))"""
 )
 #: The same with ASCII numbers and words. Versions of Python disagree on the other digits and letters.
-_PORTABLE_TOKEN: Final = re.compile(_TOKEN.pattern.replace(r"\d", "[0-9]").replace(r"\w", "[A-Za-z0-9_]"))
+_PORTABLE_TOKEN: Final = lazy_pattern(_TOKEN.pattern.replace(r"\d", "[0-9]").replace(r"\w", "[A-Za-z0-9_]"))
 BINDING: Final = {
     "or": 1,
     "and": 2,

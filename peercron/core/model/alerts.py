@@ -6,13 +6,13 @@ with the next success. People get a notice when a problem opens and when it clos
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.task_kinds import Reference
 from peercron.core.stored_format import since, values_since
+from peercron.first_use import dataclass
 
 #: The outcomes in `Streak.runs` and `Streak.flows`.
 FAILURE: Final = "x"

@@ -6,9 +6,10 @@ per instant would not do, because each process has its own phase of an interval,
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
+
+from peercron.first_use import dataclass
 
 #: The owner of the jobs that schedulers declare.
 OWNER: Final = "application"

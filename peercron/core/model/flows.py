@@ -7,13 +7,14 @@ So the runs of two flows never mix.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from peercron.core.model.params import Params
 from peercron.core.model.runs import RunState
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 
 #: Value of `Run.flow` for a run that a user started without its downstream jobs.
 ALONE: Final = "-"

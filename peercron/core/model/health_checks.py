@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.core.stored_format import since, tagged
+from peercron.first_use import dataclass
 
 CHECK_INTERVAL_MS: Final = 5_000
 CHECK_TIMEOUT_MS: Final = 2_000

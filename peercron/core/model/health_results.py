@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from peercron.core.model.health_checks import Check
 from peercron.core.model.watched_files import FileIdentity
 from peercron.core.stored_format import since
+from peercron.first_use import dataclass
 
 
 @dataclass(frozen=True, slots=True)

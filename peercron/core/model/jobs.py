@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.model.alerts import PingSignal
@@ -43,6 +42,7 @@ from peercron.core.model.task_kinds import Reference, Task
 from peercron.core.model.triggers import ProbeTrigger, Trigger
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,8 +5,9 @@ The leader measures the time, so renewals do not enter the log.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from peercron.first_use import dataclass
 
 
 class LeaseKind(StrEnum):

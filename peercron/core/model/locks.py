@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 
 
 class LockKind(StrEnum):

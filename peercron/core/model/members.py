@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.limits import NODE_RUNS_MAX
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 
 
 class Role(StrEnum):

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Iterable
-from dataclasses import dataclass
 from itertools import islice
 
 from peercron.core.limits import OLDEST_SEARCHED_MAX
@@ -15,6 +14,7 @@ from peercron.core.model.call_results import Tries
 from peercron.core.model.delayed_groups import DelayedGroups
 from peercron.core.model.lazy_heap import LazyHeap
 from peercron.core.stored_format import since
+from peercron.first_use import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import re
-from dataclasses import dataclass
-
 from peercron.core import rules
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_BYTES_MAX, PARAMS_MAX
 from peercron.core.model.task_kinds import HttpTask, Task
 from peercron.core.portable_text import is_printable, quoted
 from peercron.core.reasons import coded
+from peercron.first_use import dataclass, lazy_pattern
 
 #: Parameters, each as (name, value).
 Params = tuple[tuple[str, str], ...]
 
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_NAME = lazy_pattern(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 @dataclass(frozen=True, slots=True)

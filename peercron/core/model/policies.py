@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from peercron.core.stored_format import since, values_since
+from peercron.first_use import dataclass
 
 
 @values_since(slice=2, standby=2, turns=2, parallel=2, contend=2, queue=2)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 
 
 @as_struct

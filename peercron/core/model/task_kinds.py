@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.model.containers import Container
 from peercron.core.stored_format import since, tagged, values_since
+from peercron.first_use import dataclass
 
 
 @values_since(secret=6)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from peercron.core.names import is_valid_name
 from peercron.core.stored_format import since, values_since
+from peercron.first_use import dataclass
 
 #: Length of a SHA-256 hash. Tokens are long and random, so this fast hash is safe for them.
 DIGEST_BYTES: Final = 32

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
 from peercron.core.model.members import Member
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 
 
 class FaultKind(StrEnum):

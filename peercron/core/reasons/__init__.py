@@ -15,7 +15,6 @@ of that release, which `texts_of_0_2` keeps.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from functools import cache, lru_cache
@@ -26,6 +25,7 @@ from typing import Any, Final
 from peercron.core import rules
 from peercron.core.reasons.texts import TEXTS
 from peercron.core.reasons.texts_of_0_2 import LEVEL_2_TEXTS
+from peercron.first_use import lazy_pattern
 from peercron.units import counted, format_duration
 
 #: The first character of a coded reason. Free text never begins with it: see `free_text`.
@@ -34,7 +34,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 #: Codes that extend another reason. That reason is their first argument.
 JOINED: Final = frozenset({"and", "stands_for_all"})
 #: Matches a placeholder such as {0:run|runs}. Group 1 is the argument's index, and group 2 is the plural.
-_COUNTED: Final = re.compile(r"\{(\d):[^|}]*\|([^}]*)\}")
+_COUNTED: Final = lazy_pattern(r"\{(\d):[^|}]*\|([^}]*)\}")
 
 
 class Coded(str):

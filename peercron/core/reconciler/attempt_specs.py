@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import NamedTuple
 
 from peercron.core.model.task_kinds import Task
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 
 
 class Until(NamedTuple):

@@ -17,7 +17,6 @@ from __future__ import annotations
 import re
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import lru_cache
 
@@ -42,10 +41,11 @@ from peercron.core.schedule.slots import (
 )
 from peercron.core.schedule.zoned_instants import wall_at
 from peercron.core.schedule.zones import zone_named
+from peercron.first_use import dataclass, lazy_pattern
 
 WEEKDAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
-_DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
-_YEARLY = re.compile(r"(\d\d)-(\d\d)", re.ASCII)
+_DATE = lazy_pattern(r"\d{4}-\d\d-\d\d", re.ASCII)
+_YEARLY = lazy_pattern(r"(\d\d)-(\d\d)", re.ASCII)
 #: A leap year, so that 29 February is valid.
 _ANY_YEAR = 2024
 #: Maximum number of cached results of the search for the next slot on an included day.

@@ -22,6 +22,7 @@ from itertools import product
 
 from peercron.core.schedule.times_of_day import TimesOfDay
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import lazy_pattern
 from peercron.units import counted
 
 EXPRESSION_LENGTH_MAX = 1_024
@@ -199,13 +200,13 @@ class _Column:
 
 
 #: Matches a single value (`5`, `MON`), a range (`1-5`) or `*`. Each of them may be followed by a step (`/2`).
-_TERM = re.compile(r"(?:\*|(?P<low>[0-9]+|[A-Z]{3})(?:-(?P<high>[0-9]+|[A-Z]{3}))?)(?:/(?P<step>[0-9]+))?")
-_SPREAD = re.compile(r"H(?:\((?P<low>[0-9]+)-(?P<high>[0-9]+)\))?(?:/(?P<step>[0-9]+))?")
-_NTH_WEEKDAY = re.compile(r"(?P<day>[0-9]+|[A-Z]{3})#0*(?P<nth>[1-5])")
-_LAST_WEEKDAY = re.compile(r"(?P<day>0*[0-7])L")
-_RANDOM = re.compile(r"R(?:\(.*\))?(?:/[0-9]+)?")
-_PICKS = re.compile(r"(?<![A-Za-z])[Hh](?![A-Za-z])")
-_BLANK_SEPARATED = re.compile(r"[^ \t]+")
+_TERM = lazy_pattern(r"(?:\*|(?P<low>[0-9]+|[A-Z]{3})(?:-(?P<high>[0-9]+|[A-Z]{3}))?)(?:/(?P<step>[0-9]+))?")
+_SPREAD = lazy_pattern(r"H(?:\((?P<low>[0-9]+)-(?P<high>[0-9]+)\))?(?:/(?P<step>[0-9]+))?")
+_NTH_WEEKDAY = lazy_pattern(r"(?P<day>[0-9]+|[A-Z]{3})#0*(?P<nth>[1-5])")
+_LAST_WEEKDAY = lazy_pattern(r"(?P<day>0*[0-7])L")
+_RANDOM = lazy_pattern(r"R(?:\(.*\))?(?:/[0-9]+)?")
+_PICKS = lazy_pattern(r"(?<![A-Za-z])[Hh](?![A-Za-z])")
+_BLANK_SEPARATED = lazy_pattern(r"[^ \t]+")
 
 
 def _columns(text: str) -> list[_Column]:

@@ -25,21 +25,22 @@ from peercron.core.schedule.cron import (
 )
 from peercron.core.schedule.in_words import MONTH_NAMES, WEEKDAY_NAMES, cron_in_words
 from peercron.core.schedule.zones import zone_named
+from peercron.first_use import lazy_pattern
 from peercron.units import format_duration, parse_duration_ms
 
 #: Longest interval: a year. A job that runs less often needs a cron expression, which can name its date.
 EVERY_MS_MAX: Final = 366 * 86_400_000
 
 _SHORT_UNITS = {"second": "s", "sec": "s", "minute": "m", "min": "m", "hour": "h", "day": "d", "week": "w"}
-_INTERVAL = re.compile(rf"(?:rate\(|every )\s*(?:([0-9]{{1,6}}) ?)?({'|'.join(_SHORT_UNITS)})s?\)?")
-_GO_INTERVAL = re.compile(r"@every\s+(\S+)")
-_AWS = re.compile(r"cron\((.*)\)")
+_INTERVAL = lazy_pattern(rf"(?:rate\(|every )\s*(?:([0-9]{{1,6}}) ?)?({'|'.join(_SHORT_UNITS)})s?\)?")
+_GO_INTERVAL = lazy_pattern(r"@every\s+(\S+)")
+_AWS = lazy_pattern(r"cron\((.*)\)")
 #: Matches the number of a weekday. A number after `/` (a step) or `#` (a week of the month) does not match.
-_WEEKDAY_NUMBER = re.compile(r"(?<![#/0-9])[0-9]+")
-_LONG_NAME = re.compile(r"\b[A-Z]{4,}\b")
+_WEEKDAY_NUMBER = lazy_pattern(r"(?<![#/0-9])[0-9]+")
+_LONG_NAME = lazy_pattern(r"\b[A-Z]{4,}\b")
 #: Characters that word processors and web pages write instead of hyphens, stars, spaces and commas.
 _TYPOGRAPHIC = str.maketrans({"–": "-", "—": "-", "−": "-", "‑": "-", "∗": "*", "＊": "*", "\u00a0": " ", "，": ","})
-_YEAR = re.compile(r"\*|[12][0-9]{3}(?:[-,][12][0-9]{3}|/[0-9]+)*")
+_YEAR = lazy_pattern(r"\*|[12][0-9]{3}(?:[-,][12][0-9]{3}|/[0-9]+)*")
 _NO_YEAR: Final = "there is no field for the year"
 #: The years that `not_before` and `at` accept in every time zone.
 _YEARS: Final = range(1971, 3000)

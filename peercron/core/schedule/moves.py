@@ -9,13 +9,13 @@ Days are counted from 1970-01-01, which is day 0.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import lru_cache
 
 from peercron.core.limits import MOVE_DAYS_MAX
 from peercron.core.model.policies import Move
 from peercron.core.schedule.dst import LocalTimes
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 
 DAY_MS = 86_400_000
 #: Maximum number of cached results of `target_day`.

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from datetime import datetime, timedelta
 from typing import Final
 
 from peercron.core.schedule.zones import zone_named
+from peercron.first_use import lazy_pattern
 
-_TIME: Final = re.compile(r"([01][0-9]|2[0-3]):([0-5][0-9])")
+_TIME: Final = lazy_pattern(r"([01][0-9]|2[0-3]):([0-5][0-9])")
 
 
 def minute_of_day(text: str) -> int | None:

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from peercron.core.schedule.cron import DAY_OF_MONTH, DAY_OF_WEEK, HOUR, MINUTE, MONTH, SECOND, Field
 from peercron.core.schedule.zones import zone_in_any_case, zone_named
+from peercron.first_use import lazy_pattern
 
 _SHORTHANDS: Final = {
     "minutely": "*:*",
@@ -26,14 +27,14 @@ _SHORTHANDS: Final = {
 _WEEKDAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _YEAR: Final = Field("year", 1970, 2199, 230, 2199, "")
 _PART: Final = r"[0-9*.,/]+"
-_EVENT: Final = re.compile(
+_EVENT: Final = lazy_pattern(
     r"(?:(?P<weekdays>[a-z][a-z.,-]*) )?"
     rf"(?:(?:(?P<year>{_PART})-)?(?P<month>{_PART})(?P<sign>[-~])(?P<day>{_PART}) )?"
     rf"(?:(?P<hour>{_PART}):(?P<minute>{_PART})(?::(?P<second>{_PART}))? )?"
 )
-_TERM: Final = re.compile(r"(?:\*|(?P<first>[0-9]+)(?:\.\.(?P<last>[0-9]+))?)(?:/(?P<step>[0-9]+))?")
-_EPOCH: Final = re.compile(r"@([0-9]{1,10})")
-_ZERO_FRACTION: Final = re.compile(r"(?<=[0-9])\.0+(?![0-9])")
+_TERM: Final = lazy_pattern(r"(?:\*|(?P<first>[0-9]+)(?:\.\.(?P<last>[0-9]+))?)(?:/(?P<step>[0-9]+))?")
+_EPOCH: Final = lazy_pattern(r"@([0-9]{1,10})")
+_ZERO_FRACTION: Final = lazy_pattern(r"(?<=[0-9])\.0+(?![0-9])")
 #: `~` counts at most this many days back from the end of a month.
 _DAYS_BACK_MAX: Final = 28
 _WEEK: Final = 7
@@ -44,7 +45,7 @@ _UNITS_MS: Final = {
     **dict.fromkeys(("d", "day", "days"), 86_400_000),
     **dict.fromkeys(("w", "week", "weeks"), 604_800_000),
 }
-_SPAN_PART: Final = re.compile(r"([0-9]{1,9})(?![0-9]) *([A-Za-z]*) *")
+_SPAN_PART: Final = lazy_pattern(r"([0-9]{1,9})(?![0-9]) *([A-Za-z]*) *")
 
 
 class CalendarEvent(NamedTuple):

@@ -10,8 +10,6 @@ then finds the instant by bisection. No change is missed: since 1970, no time zo
 
 from __future__ import annotations
 
-import re
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from difflib import get_close_matches
 from functools import lru_cache
@@ -20,6 +18,8 @@ from typing import Final
 from zoneinfo import ZoneInfo
 
 import tzdata
+
+from peercron.first_use import dataclass, lazy_pattern
 
 #: The release of the time zone data, like 2026f.
 TZDATA_VERSION: Final[str] = tzdata.IANA_VERSION
@@ -30,7 +30,7 @@ BLOCKS_KEPT = 4_096
 BLOCK_BITS = 25
 DAY = 86_400
 
-_OFFSET = re.compile(r"(?:utc|gmt)?([+-])0?(\d{1,2})(?::?00)?")
+_OFFSET = lazy_pattern(r"(?:utc|gmt)?([+-])0?(\d{1,2})(?::?00)?")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _WALL_EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001 - a local time, which has no zone
 _SECOND = timedelta(seconds=1)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from json import loads
 
 from peercron.core import rules
@@ -34,16 +33,17 @@ from peercron.core.portable_text import is_printable, is_too_deep
 from peercron.core.reasons import coded
 from peercron.core.validation.application_jobs import flaw_of_application_task
 from peercron.core.validation.references import flaw_of_reference
+from peercron.first_use import lazy_pattern
 
 _DOTTED = r"[A-Za-z_][A-Za-z0-9_]*(?:\.[A-Za-z_][A-Za-z0-9_]*)*"
 #: Matches `module:Class`, with ASCII names only. Python versions differ in the non-ASCII characters that they allow in
 #: names, and members may run different versions.
-_TARGET = re.compile(f"{_DOTTED}:{_DOTTED}")
-_METHOD = re.compile(r"[A-Z]{1,16}")
+_TARGET = lazy_pattern(f"{_DOTTED}:{_DOTTED}")
+_METHOD = lazy_pattern(r"[A-Z]{1,16}")
 
-_IMAGE = re.compile(r"[A-Za-z0-9\[][A-Za-z0-9._:/@+\[\]-]*")
-_MOUNT = re.compile(r"(/[^:]*|[A-Za-z0-9][A-Za-z0-9_.-]+):/[^:]*(:[A-Za-z]+(,[A-Za-z]+)*)?")
-_WORD = re.compile(r"([A-Za-z0-9_][!-~]*)?")
+_IMAGE = lazy_pattern(r"[A-Za-z0-9\[][A-Za-z0-9._:/@+\[\]-]*")
+_MOUNT = lazy_pattern(r"(/[^:]*|[A-Za-z0-9][A-Za-z0-9_.-]+):/[^:]*(:[A-Za-z]+(,[A-Za-z]+)*)?")
+_WORD = lazy_pattern(r"([A-Za-z0-9_][!-~]*)?")
 
 
 def flaw_of_task(task: Task, level: int) -> str:

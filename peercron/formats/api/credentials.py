@@ -18,6 +18,8 @@ import secrets
 from hashlib import blake2b
 from typing import Final
 
+from peercron.first_use import lazy_pattern
+
 TOKEN_BYTES: Final = 20
 #: The format of a token, which secret scanners can search for.
 TOKEN_PATTERN: Final = r"pcr_[0-9a-f]{40}"
@@ -25,11 +27,11 @@ ROOT: Final = "pcr_root_"
 #: How long a root credential is valid. This is also how far the clock of its creator may differ from the clock of
 #: the node that checks it.
 ROOT_MS: Final = 300_000
-_TOKEN = re.compile(TOKEN_PATTERN)
+_TOKEN = lazy_pattern(TOKEN_PATTERN)
 _ROOT_PURPOSE = b"peercron root"
 PIN_MARK: Final = ".pin_"
 PIN_PATTERN: Final = rf"{re.escape(PIN_MARK)}([A-Za-z0-9_-]{{43}})"
-_PINNED = re.compile(f"(.*){PIN_PATTERN}", re.DOTALL)
+_PINNED = lazy_pattern(f"(.*){PIN_PATTERN}", re.DOTALL)
 
 
 def with_pin(token: str, pin: str) -> str:

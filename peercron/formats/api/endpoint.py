@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, field
 from enum import Enum, auto
 from functools import cached_property
 from typing import Any, Final, Generic, TypeVar, get_args
 
 from peercron.core.model.tokens import Scope
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.formats.api.field_types import JsonObject, Query
 
 In = TypeVar("In", bound=JsonObject | Query)
@@ -21,7 +21,7 @@ TEXT: Final[Mapping[str, Any]] = {"type": "string"}
 #: Schema of any JSON, or of bytes. OpenAPI describes both by an empty schema.
 ANYTHING: Final[Mapping[str, Any]] = {}
 #: A parameter in a path: {name} or {name:pattern}. The pattern may contain braces.
-PATH_PARAMETER: Final = re.compile(r"\{(\w+)(?::((?:[^{}]|\{[^{}]*\})+))?\}")
+PATH_PARAMETER: Final = lazy_pattern(r"\{(\w+)(?::((?:[^{}]|\{[^{}]*\})+))?\}")
 
 
 class NoQuery(Query):

@@ -14,6 +14,7 @@ import msgspec
 
 from peercron.core.model.rates import RATE_FORM
 from peercron.errors import Problem
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.inner_tables import (
     Table,
 )
@@ -42,14 +43,14 @@ _TYPE_NAMES = {
     "null": "null",
 }
 #: The errors of msgspec that `_problem` and `_message` rewrite.
-_UNKNOWN_KEY = re.compile(r"Object contains unknown field `(.*)`")
-_MISSING_KEY = re.compile(r"Object missing required field `(.*)`")
-_WRONG_TYPE = re.compile(r"Expected `(.*)`, got `(.*)`")
-_WRONG_CHOICE = re.compile(r"Invalid enum value '?(.*?)'?")
+_UNKNOWN_KEY = lazy_pattern(r"Object contains unknown field `(.*)`")
+_MISSING_KEY = lazy_pattern(r"Object missing required field `(.*)`")
+_WRONG_TYPE = lazy_pattern(r"Expected `(.*)`, got `(.*)`")
+_WRONG_CHOICE = lazy_pattern(r"Invalid enum value '?(.*?)'?")
 #: How Python says that a part of a date, such as the day, is out of range.
-_OUT_OF_RANGE = re.compile(r"out of range|must be in")
+_OUT_OF_RANGE = lazy_pattern(r"out of range|must be in")
 #: The index of a list item in a path, like [0] in checks[0].
-_INDEX = re.compile(r"\[\d+\]")
+_INDEX = lazy_pattern(r"\[\d+\]")
 
 TableT = TypeVar("TableT", bound=Table)
 

@@ -6,14 +6,14 @@ A single file needs neither the schema nor msgspec, so this module imports them 
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final, NamedTuple
 from unicodedata import normalize
 
 from peercron.core.limits import PRUNED_OWNERS_MAX
 from peercron.errors import ConfigError, Problem
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.formats.jobspec.jobs_file import JobsFile
 from peercron.formats.jobspec.jobs_toml import FILE_BYTES_MAX, open_jobs_file
 from peercron.formats.jobspec.problem_locations import EQUAL_SHOWN, Locator, summarized
@@ -23,7 +23,7 @@ from peercron.formats.jobspec.scripts import SCRIPTS_BYTES_MAX, TOO_MANY_SCRIPTS
 FILES_MAX: Final = 20_000
 #: The keys that apply only to their own file. Each other key is a section, such as `jobs`, which the files share.
 _HEAD_KEYS: Final = ("version", "owner", "defaults")
-_END_OF_KEY = re.compile(r"[.\[]|$")
+_END_OF_KEY = lazy_pattern(r"[.\[]|$")
 
 #: Maximum number of files and folders of any kind below one directory. It ends the search of a wrong path, such as /.
 ENTRIES_MAX: Final = 200_000

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator
 
 from peercron.core.model.task_kinds import HttpTask, Task
+from peercron.first_use import lazy_pattern
 
-_FORM = re.compile(rb"[\w.%+\[\]-]+=[^\r\n]*\s*")
+_FORM = lazy_pattern(rb"[\w.%+\[\]-]+=[^\r\n]*\s*")
 
 
 def notes_on_http(task: Task) -> Iterator[str]:

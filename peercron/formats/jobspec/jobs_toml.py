@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from peercron.errors import ConfigError, Problem
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.jobs_file import JobsFile
 from peercron.formats.jobspec.problem_locations import located
 from peercron.formats.jobspec.scripts import insert_script_files
@@ -21,9 +22,9 @@ from peercron.system.text.toml_errors import cure
 #: Maximum size of a job file, far larger than any real one. The limit keeps a wrong path, such as /dev/zero, from
 #: filling the memory.
 FILE_BYTES_MAX = 64 * 1024 * 1024
-_JSON = re.compile(r"\s*(\{|\[\s*\{)")
+_JSON = lazy_pattern(r"\s*(\{|\[\s*\{)")
 _SECTIONS = ("calendars", "pools", "channels", "namespaces", "jobs")
-_BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
+_BARE_KEY = lazy_pattern(r"[A-Za-z0-9_-]+")
 _ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
 

@@ -6,12 +6,12 @@ files: the types for type checkers, and the tables of the manual.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, field
 from typing import Annotated, Any, Literal, get_args, get_origin
 
 from peercron.core.model.policies import Mode
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.formats.jobspec.python_values import Test
 
 #: Forms of values that have a name. The OpenAPI document has a schema for each.
@@ -43,7 +43,7 @@ Section = Literal[
     "Nodes",
     "Health checks",
 ]
-_LINK = re.compile(r"\[([^]]+)\]\([^)]+\)")
+_LINK = lazy_pattern(r"\[([^]]+)\]\([^)]+\)")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

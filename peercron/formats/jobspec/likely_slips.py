@@ -15,6 +15,7 @@ from heapq import nsmallest
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.jobs_toml import parse_jobs
 from peercron.system.text.decoding import with_newlines
 
@@ -24,10 +25,10 @@ NOTES_MAX: Final = 50
 MORE_SLIPS: Final = f"further notes like these are left out from here on; mend the first {NOTES_MAX} to see them"
 #: The tables that take any key, and what they make of it.
 _FREE_TABLES: Final = {"params": "a param", "env": "a variable", "headers": "a header", "json": "a field of the JSON"}
-_SUBTABLE: Final = re.compile(r"""\[[ \t"']*(?:jobs|defaults)["' \t]*\.""")
+_SUBTABLE: Final = lazy_pattern(r"""\[[ \t"']*(?:jobs|defaults)["' \t]*\.""")
 #: Matches a token of TOML or JSON. `value` is a number, a date or a time. Texts, comments and other words are matched
 #: only to skip them: the lines of a script may look like headers and keys.
-_TOKEN: Final = re.compile(
+_TOKEN: Final = lazy_pattern(
     r"""^[ \t]*+(?P<header>\[\[?[ \t]*+(?=[A-Za-z"'])(?:[\w. \t-]|"[^"\\\n]*+"|'[^'\n]*+')++\]\]?)[ \t]*+(?=\#|$)
     | ^[ \t]*+(?P<quote>["']?)(?P<key>[a-z_]++)(?P=quote)[ \t]*+(?=[=.](?P<rest>.*))
     | '{3}(?s:.*?)'{3,5} | "{3}(?s:[^"\\]++|\\.|"(?!""))*+"{3,5} | '[^'\n]*+' | "(?:[^"\\\n]++|\\.)*+" | \#.*
@@ -35,8 +36,8 @@ _TOKEN: Final = re.compile(
     | [\w.+-]++""",
     re.MULTILINE | re.VERBOSE,
 )
-_DECLARATION: Final = re.compile(r"[\s{]*(\}|(default|description|choices|pattern|required)\s*=)")
-_PLAIN_INTEGER: Final = re.compile(r"0|-?[1-9][0-9]*")
+_DECLARATION: Final = lazy_pattern(r"[\s{]*(\}|(default|description|choices|pattern|required)\s*=)")
+_PLAIN_INTEGER: Final = lazy_pattern(r"0|-?[1-9][0-9]*")
 
 
 class Slip(NamedTuple):

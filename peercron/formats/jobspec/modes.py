@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import Any
 
 import msgspec
@@ -10,6 +9,7 @@ import msgspec
 from peercron.core import limits
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import MaxFailures, Mode, OnAbsent
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
 from peercron.formats.jobspec.problems import AddProblem, duration_ms
 from peercron.formats.jobspec.schema import MODE_KEYS, JobTable
@@ -17,7 +17,7 @@ from peercron.units import format_duration
 
 #: Keys whose values need no conversion between the table and the definition.
 _SAME_VALUES = ("failback", "losers", "count", "order", "sync", "quorum", "shards")
-_SHARE = re.compile(r"([0-9]{1,3}) ?%")
+_SHARE = lazy_pattern(r"([0-9]{1,3}) ?%")
 
 
 def with_implied_mode(table: dict[str, object]) -> dict[str, object]:

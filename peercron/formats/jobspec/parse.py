@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Generator, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any
 from unicodedata import normalize
 
@@ -20,6 +19,7 @@ from peercron.core.validation.job_moves import flaws_of_moves
 from peercron.core.validation.jobs import flaw
 from peercron.core.validation.params import flaw_of_defaults
 from peercron.errors import ConfigError, Problem
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.formats.jobspec.conversion import convert, join_path, unknown_keys
 from peercron.formats.jobspec.health_checks import read_checks
 from peercron.formats.jobspec.lost_defaults import notes_on_lost_keys
@@ -44,7 +44,7 @@ from peercron.formats.jobspec.triggers import DATE_KEYS, EVERY_PREFIX, TIME_KEYS
 
 VERSION = 1
 #: Characters that people write between the words of a name, and that names cannot contain.
-_NOT_IN_NAMES = re.compile(r"[\s:/,;|&+]+")
+_NOT_IN_NAMES = lazy_pattern(r"[\s:/,;|&+]+")
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 
 from peercron.errors import ConfigError, Problem
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.jobs_file import JobsFile
 from peercron.units import counted
 
@@ -14,15 +15,15 @@ from peercron.units import counted
 EQUAL_SHOWN = 3
 #: Maximum number of different problems that are shown. Users would not read a longer list.
 PROBLEMS_SHOWN = 50
-_ENTRY = re.compile(r"(\w+)\[(\d+)\](?:\.(.+))?")
-_HEADER = re.compile(r"\s*\[\[\s*(\w+)\s*\]\]")
+_ENTRY = lazy_pattern(r"(\w+)\[(\d+)\](?:\.(.+))?")
+_HEADER = lazy_pattern(r"\s*\[\[\s*(\w+)\s*\]\]")
 #: Matches a key whose text has several lines, such as a script. These lines may look like keys and headers.
-_LONG_TEXT = re.compile(r"""^([ \t]*\w+[ \t]*=)[ \t]*('{3}|"{3}).*?\2""", re.MULTILINE | re.DOTALL)
+_LONG_TEXT = lazy_pattern(r"""^([ \t]*\w+[ \t]*=)[ \t]*('{3}|"{3}).*?\2""", re.MULTILINE | re.DOTALL)
 #: Matches a header such as [defaults.retry], or the key at the start of a line.
-_TABLE_OR_KEY = re.compile(r"""\s*+(?:\[++(?P<table>[\w.\s"'-]++)\]++\s*+(?:#|$)|(?P<key>[\w.\s"'-]++)=)""")
-_PART_OF_KEY = re.compile(r"[\w-]+")
+_TABLE_OR_KEY = lazy_pattern(r"""\s*+(?:\[++(?P<table>[\w.\s"'-]++)\]++\s*+(?:#|$)|(?P<key>[\w.\s"'-]++)=)""")
+_PART_OF_KEY = lazy_pattern(r"[\w-]+")
 #: Matches quoted values and numbers. They are ignored when deciding whether two problems are equal.
-_VALUE = re.compile(r"'[^']*'|\"[^\"]*\"|\d+")
+_VALUE = lazy_pattern(r"'[^']*'|\"[^\"]*\"|\d+")
 
 
 def located(error: ConfigError, file: JobsFile) -> ConfigError:

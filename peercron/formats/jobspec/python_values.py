@@ -6,18 +6,18 @@ loads this module, so it must not import the schema.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from datetime import date, timedelta
 from typing import Any, NamedTuple
 
 from peercron.core.limits import TIMEOUT_MS_MAX
+from peercron.first_use import lazy_pattern
 from peercron.units import parse_duration_ms
 
 Test = Callable[[Any], bool]
 
 _OVERLAPS = ("forbid", "allow", "queue_one", "queue_all", "replace")
-_YEAR = re.compile(r"\d{4}")
+_YEAR = lazy_pattern(r"\d{4}")
 
 
 class LaterKey(NamedTuple):

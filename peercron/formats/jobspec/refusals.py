@@ -11,9 +11,10 @@ from typing import Final
 from peercron.core.model.dependencies import cycle
 from peercron.core.reasons import coded, words
 from peercron.errors import ConfigError, Problem
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.parse import JobsDocument, read_document
 
-_SENTENCE: Final = re.compile(r"(?:job (?P<job>\S+): )?(?:(?P<key>[\w.]+): )?(?P<message>.*)", re.DOTALL)
+_SENTENCE: Final = lazy_pattern(r"(?:job (?P<job>\S+): )?(?:(?P<key>[\w.]+): )?(?P<message>.*)", re.DOTALL)
 
 
 def problem_of_refusal(document: object, sentence: str) -> Problem | None:

@@ -17,6 +17,7 @@ from peercron.core.row_copies import replace
 from peercron.core.schedule.zones import similar_zone, zone_named
 from peercron.core.validation.resources import flaw_of_resource
 from peercron.errors import ConfigError, Problem
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.conversion import convert, join_path
 from peercron.formats.jobspec.inner_tables import Table
 from peercron.formats.jobspec.keys import Key
@@ -41,8 +42,8 @@ TOKEN_KINDS: Final = frozenset({ChannelKind.NTFY, ChannelKind.DINGTALK, ChannelK
 #: Kinds of channels that need a target. Other kinds read their target from a file or use a default.
 TARGET_KINDS: Final = frozenset({ChannelKind.MAIL, ChannelKind.WEBHOOK, ChannelKind.COMMAND})
 #: The beginning of a URL with a password.
-_PASSWORD: Final = re.compile(r"https?://[^/@]*:[^/@]*@", re.IGNORECASE)
-_URL: Final = re.compile(r"https?://[^/\s]+\S*$", re.IGNORECASE)
+_PASSWORD: Final = lazy_pattern(r"https?://[^/@]*:[^/@]*@", re.IGNORECASE)
+_URL: Final = lazy_pattern(r"https?://[^/\s]+\S*$", re.IGNORECASE)
 _CHANNEL_TEXTS: Final = ("target", "file", "digest", "quiet", "timezone")
 _Owner = Annotated[str | None, Key("who manages it; default: the `owner` of the file")]
 _IfMissing = Annotated[bool, Key("only create it: if the cluster has one of this name, that stays as it is")]

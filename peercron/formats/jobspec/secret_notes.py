@@ -9,13 +9,14 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from peercron.core.model.task_kinds import ApplicationTask, HttpTask, SecretSource, Task, TcpTask
+from peercron.first_use import lazy_pattern
 from peercron.system.net.address import looks_public
 from peercron.system.redaction.credentials import without_passwords
 
 #: A note quotes at most this much of the text before a placeholder.
 PREFIX_CHARS_MAX: Final = 200
 #: ${TOKEN}, $TOKEN, ${{ secrets.TOKEN }} and {{ token }}. OData's `$filter` and a hash like `$2b$…` do not match.
-_PLACEHOLDER = re.compile(
+_PLACEHOLDER = lazy_pattern(
     r"\$\{[A-Za-z_]\w{0,60}(?::?-[^}]{0,60})?\}|\$?\{\{ *[\w.]{1,60} *\}\}|(?<!\w)\$[A-Z][A-Z0-9_]{2,60}\b"
 )
 

@@ -12,6 +12,7 @@ from datetime import date, datetime
 from enum import StrEnum
 from typing import Any, get_args, get_origin
 
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.keys import PLAIN, Key, split_annotation
 
 #: Key of jobs.toml -> what other products call it.
@@ -58,10 +59,10 @@ _UNITS = {
     "w": ("weeks", "week", "wks"),
 }
 _SHORT_UNITS = {word: unit for unit, words in _UNITS.items() for word in (*words, unit)}
-_PART = re.compile(r"(\d+(?:\.\d+)?)\s*([a-z]+)(?:\s*(?:,|and)?\s*)")
+_PART = lazy_pattern(r"(\d+(?:\.\d+)?)\s*([a-z]+)(?:\s*(?:,|and)?\s*)")
 #: Matches texts like 15M. They are refused, because M may mean months or minutes.
-_MONTHS = re.compile(r"\dM\b")
-_ISO_DURATION = re.compile(r"P(?:(\d+)W)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)S)?)?")
+_MONTHS = lazy_pattern(r"\dM\b")
+_ISO_DURATION = lazy_pattern(r"P(?:(\d+)W)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)S)?)?")
 
 
 def right_key(key: str) -> str:

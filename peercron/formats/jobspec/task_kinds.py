@@ -31,6 +31,7 @@ from peercron.core.model.task_kinds import (
 )
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.conversion import unknown_keys
 from peercron.formats.jobspec.inner_tables import (
     METHODS,
@@ -55,12 +56,12 @@ from peercron.units import format_size, parse_size
 
 #: peercron sets the variables with this prefix. They tell a process which run it belongs to, so jobs must not set them.
 RESERVED_PREFIX = "PEERCRON_"
-_VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_CLASS_NAME = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*", re.ASCII)
+_VARIABLE = lazy_pattern(r"[A-Za-z_][A-Za-z0-9_]*")
+_CLASS_NAME = lazy_pattern(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*", re.ASCII)
 _KEYS_IN_CONTAINER = {"user": "; use container.user", "cwd": "; use container.workdir"}
 #: Messages do not suggest these tasks. Only schedulers write `application`, and only files have `script_file`.
 _NOT_OFFERED = ("application", "script_file")
-_HEADER = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
+_HEADER = lazy_pattern(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
 def read_task(table: JobTable, add_problem: AddProblem) -> Task:

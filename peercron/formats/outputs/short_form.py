@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from typing import Final
 
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
+from peercron.first_use import lazy_pattern
 from peercron.formats.outputs.pieces import Piece, gap_note, split_at_segments
 
 #: Maximum sizes of the short form and its three parts: the beginning of the output (HEAD), a line that says how many
@@ -16,7 +16,7 @@ END_BYTES_MAX: Final = 64 * 1024
 GAP_LINE_BYTES_MAX: Final = 256
 HEAD_BYTES_MAX: Final = SHORT_BYTES_MAX - END_BYTES_MAX - GAP_LINE_BYTES_MAX
 
-_GAP_LINE: Final = re.compile(rb"\n\.\.\. ([1-9][0-9]{0,17}) bytes dropped \.\.\.\n")
+_GAP_LINE: Final = lazy_pattern(rb"\n\.\.\. ([1-9][0-9]{0,17}) bytes dropped \.\.\.\n")
 
 assert OUTPUT_TAIL_BYTES_MAX <= END_BYTES_MAX < HEAD_BYTES_MAX
 

@@ -17,11 +17,12 @@ import json
 import struct
 import zlib
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, fields
 from typing import Any, Final
 
 from peercron.core.limits import RESTORE_PART_BYTES_MAX
 from peercron.errors import SnapshotDamaged, SnapshotTooNew
+from peercron.first_use import dataclass
 from peercron.units import counted
 
 #: Ends with CR LF to detect a transfer in text mode: such a transfer changes these bytes, so the reader refuses the

@@ -11,7 +11,7 @@ of a row. The receiver ignores both. Never change a tag, or the order or meaning
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final, TypeVar, get_args
 
 import msgpack
@@ -30,6 +30,7 @@ from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.core.service_steps import ServiceStep, steps_of
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 from peercron.formats.service_steps import received, step_views
 from peercron.formats.wire.codec import UnknownRow, encoder
 from peercron.formats.wire.strict_rows import strict_decoder

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from peercron.first_use import dataclass
 from peercron.system.host.machine import machine_identity
 from peercron.system.net.address import address_towards, is_local, is_loopback, own_address, split_address
 

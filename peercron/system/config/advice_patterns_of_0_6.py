@@ -21,31 +21,32 @@ from peercron.core.service_steps import (
     ServiceStep,
     change_setting,
 )
+from peercron.first_use import lazy_pattern
 from peercron.system.config.fields import FIELDS, WORKER_FIELDS, Field
 
-_EMPTY: Final = re.compile(r"empty (--data-dir|data director)")
-_JOIN: Final = re.compile(r"start it with --join")
-_TOKEN: Final = re.compile(r"start (the worker|each worker) with(:| a token)")
-_RECOVER: Final = re.compile(r"peercron recover\b(?! --(force|data))")
+_EMPTY: Final = lazy_pattern(r"empty (--data-dir|data director)")
+_JOIN: Final = lazy_pattern(r"start it with --join")
+_TOKEN: Final = lazy_pattern(r"start (the worker|each worker) with(:| a token)")
+_RECOVER: Final = lazy_pattern(r"peercron recover\b(?! --(force|data))")
 #: The advice of a node with damaged data has its whole command.
-_DAMAGED: Final = re.compile(r" is damaged: .*run `(peercron recover .*)`")
-_SURVIVOR: Final = re.compile(r"first stop (the [^,]+), run `peercron recover --force-new-cluster")
-_IN_USE: Final = re.compile(r"is in use by another peercron node")
-_RESTART: Final = re.compile(
+_DAMAGED: Final = lazy_pattern(r" is damaged: .*run `(peercron recover .*)`")
+_SURVIVOR: Final = lazy_pattern(r"first stop (the [^,]+), run `peercron recover --force-new-cluster")
+_IN_USE: Final = lazy_pattern(r"is in use by another peercron node")
+_RESTART: Final = lazy_pattern(
     r"(^|[;,:] |\b(then|and|or) )restart\b"
     r"|\b[Ss]tart (\S+ again|this node (again|as before)|(the|all) missing|them\b|the (workers|node);|these members)"
 )
 #: A remark about a run asks nothing of the service, even if it says "start it again".
-_ABOUT_A_RUN: Final = re.compile(r"\(a run [^)]*\)")
-_LOG: Final = re.compile(r"\b(see|check|find|look)\b[^;]*\b(its log\b|the log of)")
+_ABOUT_A_RUN: Final = lazy_pattern(r"\(a run [^)]*\)")
+_LOG: Final = lazy_pattern(r"\b(see|check|find|look)\b[^;]*\b(its log\b|the log of)")
 #: Words that ask for another setting of a node, in a text whose other flags may be those of a command.
-_SETTING: Final = re.compile(
+_SETTING: Final = lazy_pattern(
     r"start (the|all|these) (node|member|worker)s? (at \S+ )?with|\b(set|needs|give all nodes the same) --"
 )
 #: The commands in an advice have flags of their own.
-_COMMAND: Final = re.compile(r"peercron [^;`\n]*")
+_COMMAND: Final = lazy_pattern(r"peercron [^;`\n]*")
 #: The first flag after a verb that asks for it, and the word that follows the flag.
-_ASKED_FLAG: Final = re.compile(
+_ASKED_FLAG: Final = lazy_pattern(
     r"\b(?:give|set|(?:re)?start|correct|check|choose|add|needs|report|but)\b[^;]*?(?P<flag>--[a-z-]+)"
     r"(?: (?P<value>'[^']*'|(?!--)[^\s;,`)]+(?:,\S+)?))?"
 )

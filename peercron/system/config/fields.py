@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from difflib import get_close_matches
 from enum import Enum, auto
 from pathlib import Path
@@ -13,6 +13,7 @@ from typing import Any
 from peercron.core.limits import NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
 from peercron.core.portable_text import is_printable
 from peercron.errors import Problem
+from peercron.first_use import dataclass
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
 from peercron.system.text.toml_errors import cure
 

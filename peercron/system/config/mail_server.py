@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
+from peercron.first_use import dataclass
 from peercron.system.host.file_status import is_file
 from peercron.system.net.address import join_address, split_address
 from peercron.system.text.decoding import TextError, decode_text

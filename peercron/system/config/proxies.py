@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any, Final
 
 from peercron.core.model.tokens import Scope
+from peercron.first_use import dataclass, lazy_pattern
 
 #: The key in `--proxy-scopes` that stands for every user who has signed in.
 EVERYONE: Final = "*"
 _OF_PEOPLE = tuple(scope for scope in Scope if scope is not Scope.WORKER)
-_HEADER: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
+_HEADER: Final = lazy_pattern(r"[A-Za-z0-9_-]{1,64}")
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.core.service_steps import SEE_DATA_DIR, Action, ServiceStep, change_setting, steps_of
 from peercron.errors import Problem
+from peercron.first_use import dataclass
 from peercron.system.config.fields import FIELDS, WORKER_FIELDS, Field, Kind
 
 _INSTALL: Final = "sudo peercron service install"

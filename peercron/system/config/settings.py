@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import cache
 from pathlib import Path
 from typing import Any, Protocol
@@ -16,6 +16,7 @@ from typing import Any, Protocol
 from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
 from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, Problem
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.system.config.address_finder import AddressFinder, NoAddress
 from peercron.system.config.fields import FIELDS, Value, gather, misspelt_variables
 from peercron.system.config.mail_server import parse_mail_server, read_password
@@ -60,11 +61,11 @@ KEEP_OUTPUT_MS_MIN = 3_600_000
 SECRET_BYTES_ADVISED = 16
 #: With --tls auto, anyone who can reach a node can test guesses of the secret on a machine of their own.
 TLS_SECRET_BYTES_MIN = 32
-_TLS_NAME = re.compile(r"(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*\.?|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*", re.ASCII)
+_TLS_NAME = lazy_pattern(r"(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*\.?|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*", re.ASCII)
 
 #: Each alert repeats this URL, and chat services limit the length of a message.
 DASHBOARD_URL_LENGTH_MAX = 200
-_DASHBOARD_URL = re.compile(rf"(?=.{{,{DASHBOARD_URL_LENGTH_MAX}}}$)https?://[\w.:\[\]-]+(/[\w.~%/+-]*)?")
+_DASHBOARD_URL = lazy_pattern(rf"(?=.{{,{DASHBOARD_URL_LENGTH_MAX}}}$)https?://[\w.:\[\]-]+(/[\w.~%/+-]*)?")
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import hashlib
 import hmac
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
+from peercron.first_use import dataclass
 from peercron.system.config.mail_server import parse_mail_server
 from peercron.system.config.settings import Settings
 from peercron.units import format_duration, format_size

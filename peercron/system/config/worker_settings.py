@@ -9,13 +9,14 @@ import socket
 import ssl
 import tempfile
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
 from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX
 from peercron.errors import ConfigError, Problem
+from peercron.first_use import dataclass
 from peercron.system.config.fields import WORKER_FIELDS, gather, misspelt_variables
 from peercron.system.config.settings import (
     KEEP_OUTPUT_MS_MIN,

@@ -9,6 +9,7 @@ from base64 import b64encode
 from collections.abc import Iterator
 from urllib.parse import quote, quote_plus, unquote
 
+from peercron.first_use import lazy_pattern
 from peercron.system.redaction.secret_values import MASKED_CHARS_MIN, spellings_of, values_inside
 
 #: A shorter secret is not masked: it would match ordinary output, and the masks would give it away.
@@ -16,9 +17,9 @@ SECRET_CHARS_MIN = 4
 #: The same for a part of an encoded secret.
 ENCODED_BYTES_MIN = 8
 #: The password in a URL, or in a connection string like "host=db password=x".
-_PASSWORD = re.compile(r"://[^\s/:@]*:([^\s/]+)@|\b(?:password|pwd)=([^\s;&]+)", re.IGNORECASE)
-_AFTER_SCHEME = re.compile(r"(?:Bearer|Basic|Token) +(\S+)", re.IGNORECASE)
-_BEFORE_PIN = re.compile(r"pcr_\S+(?=\.pin_)")
+_PASSWORD = lazy_pattern(r"://[^\s/:@]*:([^\s/]+)@|\b(?:password|pwd)=([^\s;&]+)", re.IGNORECASE)
+_AFTER_SCHEME = lazy_pattern(r"(?:Bearer|Basic|Token) +(\S+)", re.IGNORECASE)
+_BEFORE_PIN = lazy_pattern(r"pcr_\S+(?=\.pin_)")
 #: Each table escapes characters as some programs do.
 _ESCAPES = [
     str.maketrans(table)
@@ -33,7 +34,7 @@ _ESCAPES = [
     )
 ]
 #: `\c` ends the output.
-_ECHO_ESCAPE = re.compile(rb"\\(?:(0[0-7]{0,3}|[1-7][0-7]{0,2})|[abefnrtv\\]|c.*)", re.DOTALL)
+_ECHO_ESCAPE = lazy_pattern(rb"\\(?:(0[0-7]{0,3}|[1-7][0-7]{0,2})|[abefnrtv\\]|c.*)", re.DOTALL)
 _ECHOED = {b"\\%c" % name: bytes([code]) for name, code in zip(b"abefnrtv\\", b"\a\b\x1b\f\n\r\t\v\\", strict=True)}
 _JSON_OF_GO = str.maketrans({each: f"\\u{ord(each):04x}" for each in "<>&"})
 _URL_SAFE = bytes.maketrans(b"+/", b"-_")

@@ -6,13 +6,15 @@ import json
 import re
 from collections.abc import Collection, Iterator
 
+from peercron.first_use import lazy_pattern
+
 #: A shorter value, such as "true" or "8080", is masked only if its name suggests a secret.
 MASKED_CHARS_MIN = 8
-_SECRET_NAME = re.compile(r"PASS|PWD|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|(^|_)(PIN|PW)($|_)", re.IGNORECASE)
-_STRING = re.compile(r'"(?:[^"\\]|\\.)*+"?', re.DOTALL)
+_SECRET_NAME = lazy_pattern(r"PASS|PWD|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|(^|_)(PIN|PW)($|_)", re.IGNORECASE)
+_STRING = lazy_pattern(r'"(?:[^"\\]|\\.)*+"?', re.DOTALL)
 _FLAGS = frozenset({"true", "false", "none", "null"})
 #: Half of a character, which JSON can write and no program can print.
-_SURROGATE = re.compile("[\ud800-\udfff]")
+_SURROGATE = lazy_pattern("[\ud800-\udfff]")
 
 
 def may_be_secret(name: str, value: str) -> bool:

@@ -12,6 +12,7 @@ from functools import lru_cache
 from itertools import dropwhile, takewhile
 from typing import Final, NamedTuple
 
+from peercron.first_use import lazy_pattern
 from peercron.system.shell.remote_commands import NESTING_MAX
 from peercron.system.shell.scripts import DEFAULT_INTERPRETER, interpreter_of
 
@@ -21,7 +22,7 @@ SH_LIKE: Final = ("sh", "ash", "bash", "dash", "ksh", "mksh", "zsh")
 WAIT_FOR_ALL: Final = "\ncode=$?; wait; exit $code"
 #: Shells in which `&>` redirects all output. Other shells, such as Debian's sh, read it as `&` followed by `>`.
 _REDIRECT_ALL: Final = ("bash", "busybox", "fish", "mksh", "zsh")
-_TOKENS: Final = re.compile(
+_TOKENS: Final = lazy_pattern(
     r"""[ \t]+|\\\n|\#.*
     |(?P<redirection>\d*(?:[<>]&|>[>|]?|<[<>]?))
     |(?P<operator>&&|\|[|&]|&>>?|[;|&()\n])
@@ -29,11 +30,11 @@ _TOKENS: Final = re.compile(
     re.VERBOSE,
 )
 #: Matches the words that do no work after an `&`. The rest of a URL without quotes is an assignment: `?a=1&b=2`.
-_NO_WORK: Final = re.compile(r"done|fi|esac|\}|exit|\d+|\$\?|\w+=[^$`]*")
+_NO_WORK: Final = lazy_pattern(r"done|fi|esac|\}|exit|\d+|\$\?|\w+=[^$`]*")
 _KEYWORDS: Final = frozenset({"!", "{", "if", "then", "elif", "else", "while", "until", "do"})
 #: Commands that only prepare the next piece of work.
 _PREPARATIONS: Final = frozenset({".", ":", "[", "cd", "echo", "export", "for", "printf", "sleep", "source", "test"})
-_TAKES_LINE: Final = re.compile(r"-[a-z]*c|--command")
+_TAKES_LINE: Final = lazy_pattern(r"-[a-z]*c|--command")
 
 #: Returns the program that runs for the name or path of a shell.
 Resolver = Callable[[str], str]

@@ -2,17 +2,17 @@ r"""Finds a \% that was copied from a crontab. cron removes its backslash, and a
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Final
 
+from peercron.first_use import lazy_pattern
 from peercron.system.shell.background import SH_LIKE
 from peercron.system.shell.remote_commands import NESTING_MAX
 from peercron.system.shell.scripts import interpreter_of
 from peercron.system.shell.words import Program, program_of, programs_in, shell_and_line
 
-_ESCAPED: Final = re.compile(r"(?<!\\)\\%")
+_ESCAPED: Final = lazy_pattern(r"(?<!\\)\\%")
 #: Programs that print or send the backslash. For others, such as grep, ssh and psql, it is harmless or has a meaning.
 _KEEP_BACKSLASH: Final = ("date", "printf", "stat", "curl", "wget")
 

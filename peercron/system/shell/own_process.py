@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 
 from peercron.core.expressions.patterns import matches, size_of
 from peercron.core.reasons import ReasonError
+from peercron.first_use import lazy_pattern
 from peercron.system.shell.background import SH_LIKE
 from peercron.system.shell.remote_commands import CHARACTERS_MAX, note_on_remote_work
 from peercron.system.shell.scripts import DEFAULT_INTERPRETER, interpreter_of
@@ -31,13 +32,13 @@ _FOLDER: Final = "/var/tmp/peercron-run-…/bin"  # noqa: S108 - it is only comp
 #: The advice takes the first of these names that no search finds.
 _OTHER_NAMES: Final = ("job", "task")
 _LONG_OPTIONS: Final = {"--full": "-f", "--count": "-c", "--ignore-case": "-i", "--list-full": "-a", "--quiet": "-q"}
-_PS: Final = re.compile(r"\bps ")
-_SIGNAL: Final = re.compile(r"-(?:\d+|[A-Z]{3,}\d?)")
-_OWN_USER: Final = re.compile(r"\$\{?(?:USER|LOGNAME|E?UID)\}?")
+_PS: Final = lazy_pattern(r"\bps ")
+_SIGNAL: Final = lazy_pattern(r"-(?:\d+|[A-Z]{3,}\d?)")
+_OWN_USER: Final = lazy_pattern(r"\$\{?(?:USER|LOGNAME|E?UID)\}?")
 #: Matches a text that compares processes with its own, or keeps its own id for that.
-_KNOWS_ITSELF: Final = re.compile(r"""(?:=|-ne|-eq|-\w{0,3}v\w{0,3}) ?["^]{0,2}\$\$|\$\$"? (?:!?=|-ne|-eq)|getpid""")
+_KNOWS_ITSELF: Final = lazy_pattern(r"""(?:=|-ne|-eq|-\w{0,3}v\w{0,3}) ?["^]{0,2}\$\$|\$\$"? (?:!?=|-ne|-eq)|getpid""")
 #: Matches a command in a script of another language: as a list of words, or as a line for the shell.
-_IN_CODE: Final = re.compile(
+_IN_CODE: Final = lazy_pattern(
     r"""(?P<list>["']p(?:grep|kill)["'],[^\])]*)|(?P<quote>["'`])(?P<line>(?:pgrep|pkill|ps) .*?)(?P=quote)"""
 )
 

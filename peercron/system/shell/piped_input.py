@@ -6,7 +6,9 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-_PIPE: Final = re.compile(r"""printf '%s' '[^']*'(?:"'"'[^']*')* \| \{ (?P<script>.*)\n\}""", re.DOTALL)
+from peercron.first_use import lazy_pattern
+
+_PIPE: Final = lazy_pattern(r"""printf '%s' '[^']*'(?:"'"'[^']*')* \| \{ (?P<script>.*)\n\}""", re.DOTALL)
 _THROUGH_SH: Final = ("/bin/sh", "-c", 'printf "%s" "$1" | "$2" -c "$3"', "sh")
 
 

@@ -7,18 +7,20 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from peercron.first_use import lazy_pattern
+
 #: Only the beginning of a longer command is read, because `plan` may get many thousand commands.
 CHARACTERS_MAX: Final = 2_000
 #: Maximum depth of `sh -c '…'` within `sh -c '…'`.
 NESTING_MAX: Final = 3
-_CANDIDATE: Final = re.compile("docker|podman|kubectl|ssh")
+_CANDIDATE: Final = lazy_pattern("docker|podman|kubectl|ssh")
 _ENGINES: Final = ("docker", "podman", "docker-compose", "podman-compose")
 #: Programs and words of the shell that are followed by another command.
 _WRAPPERS: Final = frozenset(
     {"sudo", "doas", "env", "nice", "ionice", "nohup", "setsid", "timeout", "flock", "chronic", "time", "exec", "xargs"}
     | {"sshpass", "runuser", "su", "sh", "bash", "dash", "zsh", "if", "then", "else", "do", "while", "until", "!", "{"}
 )
-_ASSIGNMENT: Final = re.compile(r"\w+=")
+_ASSIGNMENT: Final = lazy_pattern(r"\w+=")
 _OPERATORS: Final = "();|&`\n"
 _OUTLIVES: Final = "goes on after a timeout or a cancel, and may run beside the next attempt"
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final
 
+from peercron.first_use import lazy_pattern
 from peercron.system.shell.scripts import DEFAULT_INTERPRETER
 
 #: The rest of a longer line is not searched.
@@ -23,7 +24,7 @@ class _Search:
     """
 
     def __init__(self, patterns: dict[tuple[str, ...], str]) -> None:
-        self._patterns = {texts: re.compile(pattern) for texts, pattern in patterns.items()}
+        self._patterns = {texts: lazy_pattern(pattern) for texts, pattern in patterns.items()}
 
     def line_in(self, code: str) -> int:
         """Return the number of the first line that matches, or 0. Each line of `code` begins with a line end."""
@@ -59,7 +60,7 @@ _RELATIVE_PATH: Final = _Search(
         (">",): r"\n(?!return|if|while|assert)[\w/][^\n\"'(=]* >>? ?[A-Za-z][\w./-]*(?=\n| 2>)",
     }
 )
-_IMPORT: Final = re.compile(r"import ([\w., ]+)|from (\w+)[\w.]* import ")
+_IMPORT: Final = lazy_pattern(r"import ([\w., ]+)|from (\w+)[\w.]* import ")
 _OWN_LOCK: Final = _Search(
     {
         ("flock", "pgrep"): rf"(?:flock|pgrep)(?: +-[\w-]+){{0,4}} +\"?{_OWN_PATH}|flock[ (]{{1,3}}DATA",
@@ -92,7 +93,7 @@ _FIRST_LINES: Final = {
     "ruby": re.compile(r"(?:require|puts) ['\"]"),
     "php": re.compile(r"<\?php"),
 }
-_BASH: Final = re.compile(
+_BASH: Final = lazy_pattern(
     r"\s\[\[ |\n(?:source|declare|shopt|function) |\n\w+=\(| [<>]\(|<<<|&>|o pipefail|BASH_SOURCE"
 )
 

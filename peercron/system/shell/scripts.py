@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
+from peercron.first_use import lazy_pattern
 from peercron.system.text.decoding import with_newlines
 
 DEFAULT_INTERPRETER: Final = "/bin/sh"
 #: Takes the copy of a script if no disk does.
 FOLDER_IN_MEMORY: Final = "/dev/shm"  # noqa: S108 - the folders in it have random names
-_BLANKS: Final = re.compile(r"[ \t]+")
+_BLANKS: Final = lazy_pattern(r"[ \t]+")
 #: Matches the options of env(1) that make it split the rest of the line itself, with quotes.
-_SPLITS_ITSELF: Final = re.compile(r"-[iv]*S|--split-string")
+_SPLITS_ITSELF: Final = lazy_pattern(r"-[iv]*S|--split-string")
 
 
 def normalized_script(text: str) -> str:

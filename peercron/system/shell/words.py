@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from itertools import dropwhile, pairwise
 from typing import Final, NamedTuple
 
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.system.shell.background import SH_LIKE
 
 #: Only the beginning of a longer text is read, because a node must not pause for long.
@@ -15,15 +16,15 @@ TEXT_CHARS_MAX: Final = 12_000
 #: Stands in a word for the output of a command.
 OUTPUT: Final = "${…}"
 _COMMON: Final = r"""(?P<nothing>\\\n)|(?P<quote>")|(?P<substitution>\$\(|`)"""
-_UNQUOTED: Final = re.compile(
+_UNQUOTED: Final = lazy_pattern(
     rf"""{_COMMON}|(?P<blank>[ \t]+|(?<![^\s;&|(])\#.*)|(?P<redirection>\d?[<>]+&?|&>+)
     |(?P<operator>\|\||&&|\|\s*|[;&()\n])|\\(?P<escaped>.)|'(?P<quoted>[^']*)'|(?P<plain>[A-Za-z./_-]+|[\s\S])""",
     re.VERBOSE,
 )
-_QUOTED: Final = re.compile(rf"""{_COMMON}|\\(?P<escaped>[$`"\\])|(?P<plain>[^$`"\\]+|[\s\S])""")
+_QUOTED: Final = lazy_pattern(rf"""{_COMMON}|\\(?P<escaped>[$`"\\])|(?P<plain>[^$`"\\]+|[\s\S])""")
 #: Matches the words that may stand before a program.
-_BEFORE_PROGRAM: Final = re.compile(r"[!{]|if|then|elif|else|while|until|do|sudo|env|nice|time|\w+=.*", re.DOTALL)
-_TAKES_LINE: Final = re.compile(r"-[a-z]*c")
+_BEFORE_PROGRAM: Final = lazy_pattern(r"[!{]|if|then|elif|else|while|until|do|sudo|env|nice|time|\w+=.*", re.DOTALL)
+_TAKES_LINE: Final = lazy_pattern(r"-[a-z]*c")
 
 
 class Program(NamedTuple):

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
+
+from peercron.first_use import dataclass
 
 #: Maximum number of different problems that are remembered. A further problem replaces the oldest.
 REMEMBERED_MAX: Final = 100

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
+from peercron.first_use import lazy_pattern
 
 #: Characters that can change what a terminal shows: control characters, other line ends, changes of the direction of
 #: text, and surrogates, which cannot be printed at all.
-_CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
+_CONTROL = lazy_pattern("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 
 
 def printable(text: str, keep: str = "") -> str:

@@ -7,15 +7,16 @@ guess would change names and commands silently.
 from __future__ import annotations
 
 import codecs
-import re
 from contextlib import suppress
 from json import detect_encoding
 
+from peercron.first_use import lazy_pattern
+
 _BYTE_ORDER_MARK = "\ufeff"
 #: Matches CR LF, and also CR CR LF, which results if a file is converted to Windows line ends twice.
-_LINE_END = re.compile(r"\r{1,2}\n")
+_LINE_END = lazy_pattern(r"\r{1,2}\n")
 _WIDE_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
-_CONTROL = re.compile(r"[\x00-\x08\x0e-\x1f]")
+_CONTROL = lazy_pattern(r"[\x00-\x08\x0e-\x1f]")
 
 
 class TextError(ValueError):

@@ -9,10 +9,11 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from typing import Final, NamedTuple
 
 from peercron.core.schedule.zones import zone_named
+from peercron.first_use import lazy_pattern
 from peercron.units import parse_duration_ms
 
 FORM: Final = 'a duration like 8h, a time like 02:00, or a date like 2026-12-18 or "2026-12-18 02:00"'
-_TIME_OF_DAY: Final = re.compile(r"(\d\d?):(\d\d?)(?::(\d\d?))?", re.ASCII)
+_TIME_OF_DAY: Final = lazy_pattern(r"(\d\d?):(\d\d?)(?::(\d\d?))?", re.ASCII)
 _DAY: Final = timedelta(days=1)
 _SECOND: Final = timedelta(seconds=1)
 

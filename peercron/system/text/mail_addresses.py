@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
+from peercron.first_use import lazy_pattern
+
 #: An address, or the name of a local user.
-_ADDRESS: Final = re.compile(r"[^\s@,<>\"]+@(?:[^\s@,<>\"\[\]]+|\[[\w.:]+\])|[\w.-]+")
+_ADDRESS: Final = lazy_pattern(r"[^\s@,<>\"]+@(?:[^\s@,<>\"\[\]]+|\[[\w.:]+\])|[\w.-]+")
 
 
 def invalid_address(addresses: str) -> str | None:

@@ -6,13 +6,15 @@ import json
 import re
 from collections.abc import Sequence
 
+from peercron.first_use import lazy_pattern
+
 #: The first line of a YAML file.
-_YAML = re.compile(r"(---|- |[\w-]+:(\s|$))")
-_LINE = re.compile(r"at line (\d+)")
-_TYPOGRAPHIC = re.compile("[“”„‘’‚«»\u00a0]")
+_YAML = lazy_pattern(r"(---|- |[\w-]+:(\s|$))")
+_LINE = lazy_pattern(r"at line (\d+)")
+_TYPOGRAPHIC = lazy_pattern("[“”„‘’‚«»\u00a0]")
 #: A key whose value lacks quotes, perhaps followed by a comment.
-_BARE_VALUE = re.compile(r"""\s*([\w.-]+)\s*=\s*([A-Za-z0-9/@*][^#"'\[\]{}]*)(#.*)?$""")
-_ASSIGNED = re.compile(r"\s*([\w.-]+)\s*=")
+_BARE_VALUE = lazy_pattern(r"""\s*([\w.-]+)\s*=\s*([A-Za-z0-9/@*][^#"'\[\]{}]*)(#.*)?$""")
+_ASSIGNED = lazy_pattern(r"\s*([\w.-]+)\s*=")
 _BOOLEANS = {"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
 
 

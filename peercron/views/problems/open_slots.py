@@ -5,7 +5,7 @@ They come from the ledger, which is replicated. So every node, and every alert, 
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
@@ -16,6 +16,7 @@ from peercron.core.model.repairs import backfill_of, work_key
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.queries.runs.packed_runs import decided_ms_of, is_silent, unpack_entry
 from peercron.core.queries.slots.outcomes import live_slots
+from peercron.first_use import dataclass
 from peercron.views.error_lines import FAILURES
 
 #: A slot that was skipped for one of these reasons counts as missed: the cluster could not run it.

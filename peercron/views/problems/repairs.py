@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 from shlex import quote
 from typing import TYPE_CHECKING, ClassVar, Self, cast
 
@@ -10,6 +10,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.names import short_name
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.service_steps import RESTART, ServiceStep, steps_of
+from peercron.first_use import dataclass
 
 if TYPE_CHECKING:
     from peercron.formats.api.repairs import RepairKind, RepairView

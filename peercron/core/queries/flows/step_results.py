@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import lru_cache
 from itertools import islice
 from typing import Final
@@ -37,6 +37,7 @@ from peercron.core.queries.runs.packed_runs import has_outcome, slot_ms_of, unpa
 from peercron.core.queries.slots.admission import done_by
 from peercron.core.reasons import first_code, parts_of, words
 from peercron.core.run_notes import NO_DICT, RESULT_DROPPED
+from peercron.first_use import dataclass
 
 #: A run is told this many reasons for missing results, each cut to this length, and the number of the others.
 REASONS_MAX: Final = 10

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from base64 import b64encode
 from json import dumps, loads
 from typing import Any
@@ -23,9 +22,10 @@ from peercron.core.portable_text import quoted
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
+from peercron.first_use import lazy_pattern
 
 #: Matches the start of `payload_of`: the run and its slot.
-_OWN_PAYLOAD = re.compile(rb'\{"job":"[^"]*","run":"([^"]*)","slot":([0-9]{1,14}),')
+_OWN_PAYLOAD = lazy_pattern(rb'\{"job":"[^"]*","run":"([^"]*)","slot":([0-9]{1,14}),')
 
 
 def queue_index(state: ClusterState, key: str) -> QueueIndex:

@@ -10,7 +10,6 @@ that the bytes are the same as on members of an older release.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator
 from dataclasses import fields
 from functools import cache, lru_cache
@@ -24,13 +23,14 @@ from peercron.core.feature_level import default_of, late_fields
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
 from peercron.core.reasons import coded
 from peercron.core.stored_format import level_of_field
+from peercron.first_use import lazy_pattern
 
 #: The choice of a repair looks at a run several times. Unpacking thousands of shards each time would hold the event
 #: loop, so the last few runs of more than this size stay unpacked.
 LARGE_RUN_BYTES = 64 * 1024
 LARGE_RUNS_KEPT = 2
 #: The first fields of a packed run that has no attempts of its own, such as a run with shards.
-_HEAD_WITHOUT_ATTEMPTS = re.compile(rb'\["[^"\\]*",-?\d+,"(\w+)",(\d+),\[\],(\d+),')
+_HEAD_WITHOUT_ATTEMPTS = lazy_pattern(rb'\["[^"\\]*",-?\d+,"(\w+)",(\d+),\[\],(\d+),')
 _QUOTED = {outcome: f'"{outcome}"'.encode() for outcome in RunState}
 #: The outcome and the start of the reason in the ledger entry of a run whose slot had succeeded.
 _DONE_BY = f',"{RunState.SKIPPED}",{quoted(coded("done_by").removesuffix("]"))[:-1]},'.encode()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
@@ -20,9 +19,10 @@ from peercron.core.queries.runs.packed_runs import decided_ms_of
 from peercron.core.queries.slots.admission import done_by
 from peercron.core.schedule.job_slots import SlotRange
 from peercron.core.schedule.pairing import rarest
+from peercron.first_use import lazy_pattern
 
 #: Matches the id of a run that a request (m) or an event (e) has created, with the index of that command.
-_CREATED: Final = re.compile(r"[^/]*/([me])([0-9]+)")
+_CREATED: Final = lazy_pattern(r"[^/]*/([me])([0-9]+)")
 
 
 class Outcome(NamedTuple):
