@@ -22,18 +22,18 @@ from peercron.core.command_result import Refusal
 from peercron.core.model.jobs import Definition
 from peercron.core.names import short_name
 from peercron.core.service_steps import RESTART, advised
-from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.damaged_data import advice_for
-from peercron.daemon.http.app import Server, serve
-from peercron.daemon.http.route_table import route_names
+from peercron.daemon.http.port import HttpPort
 from peercron.daemon.listening import Listeners, Port
 from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.long_turns import LongTurnLog
+from peercron.daemon.node_imports import is_lone
 from peercron.daemon.overview.job_preview import notes_on_obstacles
 from peercron.daemon.own_address import next_address, wait_for_address, wait_for_late_address
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.daemon.recovery import DAMAGE
 from peercron.daemon.replicas import Replica, enter_cluster, prepare_data_dir
+from peercron.daemon.services import Services
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.daemon.systemd import SystemdReporter, report_loading
 from peercron.errors import (
@@ -106,8 +106,7 @@ LOWEST_PRIORITY: Final = 19
 class RunningNode(NamedTuple):
     node: Node
     api: NodeApi
-    server: Server
-    background: BackgroundTasks
+    services: Services
     replica: Replica
     listeners: Listeners
 
@@ -272,29 +271,27 @@ async def _start(
     with gc_paused():
         node = Node(settings, dependencies)
     api = NodeApi(node)
-    clock = SystemClock()
-    background = BackgroundTasks(api, clock, certificates)
+    services = Services(api, SystemClock(), certificates, host.code if host else None)
     try:
-        server = await serve(api, background, clock, certificates, host.code if host else None)
-        await background.start()
+        await services.start(is_lazy=host is not None and is_lone(settings))
         await _start_node(node)
     except BaseException:
-        await background.close()
+        await services.close()
         raise
-    listeners = _listeners(node, api, server, certificates)
-    return RunningNode(node, api, server, background, Replica(node, names, certificates), listeners)
+    listeners = _listeners(node, api, services.port, certificates)
+    return RunningNode(node, api, services, Replica(node, names, certificates), listeners)
 
 
-def _listeners(node: Node, api: NodeApi, server: Server, certificates: NodeCertificates | None) -> Listeners:
+def _listeners(node: Node, api: NodeApi, http: HttpPort, certificates: NodeCertificates | None) -> Listeners:
     settings = node.settings
     for_members = Port(settings.self_address, lambda: settings.secret is not None, node.listen_at)
-    for_clients = Port(settings.http, lambda: not api.open_access_warning, server.listen_at)
+    for_clients = Port(settings.http, lambda: not api.open_access_warning, http.listen_at)
     if certificates is not None:
         for_clients = replace(for_clients, known_at=certificates.set_addresses)
     if settings.lacks_address and settings.url_without_address != settings.http_url:
         is_covered = split_address(settings.http)[0] == "0.0.0.0"  # noqa: S104 - it is only compared
         for_clients = replace(for_clients, always=frozenset() if is_covered else frozenset({LOOPBACK}))
-        server.listen_at({*server.hosts(), *for_clients.always})
+        http.listen_at({*http.hosts(), *for_clients.always})
 
     def members() -> tuple[str, ...]:
         return (*settings.peers, *settings.join, *(seat.address for seat in node.status.seats))
@@ -304,19 +301,22 @@ def _listeners(node: Node, api: NodeApi, server: Server, certificates: NodeCerti
 
 async def _run(running: RunningNode, process: _Process) -> Settings | int:
     """Wait for a signal, or until the node must stop. Then return the exit code, or the settings for a new address."""
-    node, api, server, background, replica, listeners = running
+    node, api, services, replica, listeners = running
     received, _, reporter, host, read = process
     gc_tuning = GcTuning()
     gc_tuning.start()
-    long_turns = LongTurnLog(route_names())
+    long_turns = LongTurnLog(services.route_names)
     long_turns.start()
     node.driver.on_activity = long_turns.beat
     free_memory_last()
     rename_node(api.name)
-    log.info("node_started", extra={"node": api.name, "address": node.settings.self_address, "http": server.url})
+    log.info(
+        "node_started", extra={"node": api.name, "address": node.settings.self_address, "http": node.settings.http_url}
+    )
     settings = node.settings
     duties: list[Coroutine[Any, Any, None]] = [
         listeners.run(),
+        services.look(),
         _take_late_address(node, listeners),
         _warn_open_access(api),
         _create_first_token(node, api),
@@ -342,7 +342,7 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
     tasks.cancel()
     await _stop(running, received, is_restart=received.restarting.is_set() or moved is not None or has_halted)
     until_stopped.cancel()
-    await background.close()
+    await services.close()
     long_turns.stop()
     gc_tuning.stop()
     if isinstance(node.driver.halt_error, DiskFull):
@@ -356,25 +356,24 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
 
 
 async def _stop(running: RunningNode, received: Signals, *, is_restart: bool) -> None:
-    node, server, replica = running.node, running.server, running.replica
-    handover = running.background.handover
+    node, services, replica = running.node, running.services, running.replica
     if node.membership.own.expelled:
         # The node cannot answer requests any more, so close HTTP at once: clients then ask another node.
-        await asyncio.gather(node.stop(), server.close())
-        if node.membership.own.expelled_code == "removed":
-            await handover.send_last_outputs()
+        handover = await services.handover() if node.membership.own.expelled_code == "removed" else None
+        await asyncio.gather(node.stop(), services.close_server())
     elif is_restart:
+        handover = None
         await node.stop(restart=True)
-        await server.close()
     else:
         leaves = node.settings.leave_on_terminate and received.stopping.is_set()
         has_successor = partial(replica.wait_for_successor, node.clock.monotonic()) if node.settings.expect else None
-        if leaves:
+        handover = await services.handover() if leaves else None
+        if handover is not None:
             await handover.wait_for_history()
         await node.stop(leave=leaves, has_successor=has_successor)
-        await server.close()
-        if leaves:
-            await handover.send_last_outputs()
+    await services.close_server()
+    if handover is not None:
+        await handover.send_last_outputs()
 
 
 def _failure(node: Node, *, was_stopped: bool) -> tuple[PeercronError, int] | None:

@@ -17,38 +17,34 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-
-from aiohttp import ClientConnectorCertificateError, ClientError, ClientSession, ServerTimeoutError
+from typing import TYPE_CHECKING
 
 from peercron.clock import Clock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.execution import lease, reasons
 from peercron.execution.constants import (
-    CONNECT_S_MAX,
     REASON_CHARS_MAX,
     REASON_URL_CHARS_MAX,
     SAVE_OUTPUT_S_MAX,
     WAIT_S_MAX,
 )
 from peercron.execution.http_bodies import KeptBody
-from peercron.execution.http_redirects import RedirectChain
-from peercron.execution.http_request import open_session, run_headers, send_request
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.execution.outputs.output import Output, text_tail
 from peercron.execution.process_attempts import file_stem
-from peercron.execution.secrets.http_references import has_secrets, with_secrets
 from peercron.execution.tcp_exchange import exchange
 from peercron.system.host.references import Unresolved
+from peercron.system.late_imports import load
 from peercron.system.net.forward_proxy import ForwardProxy
 from peercron.system.net.retry_after import retry_after_s
 from peercron.system.redaction.credentials import without_passwords
 from peercron.system.redaction.masking import NO_MASK, Mask
 
-log = logging.getLogger(__name__)
+if TYPE_CHECKING:
+    from peercron.execution.http_client import ClientSession, RedirectChain
 
-#: OpenSSL's codes for a certificate that no trusted authority has signed.
-UNKNOWN_AUTHORITY = frozenset({18, 19, 20, 21})
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,10 +206,8 @@ class HttpAttempts:
             return await self._perform(call, task)
         except Unresolved as error:
             return _Ending(AttemptState.FAILED, str(error))
-        except ServerTimeoutError:
-            return _Ending(AttemptState.FAILED, f"no connection within {CONNECT_S_MAX:g} s")
-        except (ClientError, OSError, ValueError) as error:
-            return _Ending(AttemptState.FAILED, f"the call failed: {_describe(error)}")
+        except (OSError, ValueError) as error:
+            return _Ending(AttemptState.FAILED, f"the call failed: {str(error) or type(error).__name__}")
         finally:
             await _mask_response(call)
             await self._save_output(call)
@@ -222,13 +216,19 @@ class HttpAttempts:
         if isinstance(task, TcpTask):
             result = await exchange(task, call.received.data, has_timeout=math.isfinite(call.ends_at))
             return _Ending(AttemptState.SUCCEEDED if result.ok else AttemptState.FAILED, result.reason)
-        if has_secrets(task):
-            stored = call.spec.secrets.by_name if call.spec.secrets else {}
-            task, call.mask = await asyncio.to_thread(with_secrets, task, self.environment() or os.environ, stored)
-        self._session = self._session or open_session(self._proxy)
+        await load("peercron.execution.http_client")
+        from peercron.execution import http_client as http
+
+        if http.has_secrets(task):
+            stored, environ = call.spec.secrets.by_name if call.spec.secrets else {}, self.environment() or os.environ
+            task, call.mask = await asyncio.to_thread(http.with_secrets, task, environ, stored)
+        self._session = self._session or http.open_session(self._proxy)
         call.proxy_hint = "" if task.direct else str(self._proxy.hint(task.url))
-        call.chain = RedirectChain(task, run_headers(call.spec.env))
-        response = await send_request(self._session, task, call.chain, call.received, call.mask)
+        call.chain = http.RedirectChain(task, http.run_headers(call.spec.env))
+        try:
+            response = await http.send_request(self._session, task, call.chain, call.received, call.mask)
+        except http.ClientError as error:
+            return _Ending(AttemptState.FAILED, http.reason_of(error))
         if response.ok:
             return _Ending(AttemptState.SUCCEEDED, response.summary)
         pause_ms = math.ceil(1_000 * retry_after_s(response.retry_after, self._clock.wall_ms()))
@@ -260,14 +260,6 @@ class HttpAttempts:
             retry_after_ms=ending.retry_after_ms,
         )
         self._on_finished(result)
-
-
-def _describe(error: Exception) -> str:
-    cause = error.certificate_error if isinstance(error, ClientConnectorCertificateError) else None
-    is_unknown = getattr(cause, "verify_code", 0) in UNKNOWN_AUTHORITY
-    return (
-        str(error) or type(error).__name__
-    ) + "; if the authority is your own, name its file in http.ca" * is_unknown
 
 
 async def _mask_response(call: _Call) -> None:

@@ -1,11 +1,6 @@
-"""Reads the body of an HTTP response to its end, and keeps its beginning and its end."""
+"""Keeps the beginning and the end of the body of a response."""
 
 from __future__ import annotations
-
-import asyncio
-from collections.abc import Callable
-
-from aiohttp import ClientPayloadError, ClientResponse
 
 from peercron.execution.constants import HTTP_BODY_BYTES_MAX, HTTP_BODY_END_BYTES_MAX
 from peercron.system.redaction.masking import PIECE_BYTES_MAX, Mask
@@ -36,36 +31,3 @@ class KeptBody:
         return (
             start + f"\n... the middle of the response was read, but not kept: {size} bytes in all ...\n".encode() + end
         )
-
-
-async def read_to_end(response: ClientResponse, *consumers: Callable[[bytes], None]) -> None:
-    """Pass each chunk of the body to the consumers. Raises ClientPayloadError if the body breaks off.
-
-    A server may stop its work when the client hangs up, as PHP does. So a body is read even if nobody needs it.
-    """
-    closed, size = _closing_of(response), 0
-    try:
-        async for chunk in response.content.iter_any():
-            size += len(chunk)
-            for consume in consumers:
-                consume(chunk)
-            if size > HTTP_BODY_BYTES_MAX:
-                await asyncio.sleep(0)  # a compressed body yields many chunks without any wait
-        error = closed.exception() if closed is not None and closed.done() and not closed.cancelled() else None
-        if error is not None and isinstance(error.__cause__, ConnectionResetError | TimeoutError):
-            raise ClientPayloadError(str(error))
-    except ClientPayloadError as error:
-        raise ClientPayloadError(
-            f"the response (HTTP {response.status}) broke off after {size} bytes: {error}"
-        ) from None
-
-
-def _closing_of(response: ClientResponse) -> asyncio.Future[None] | None:
-    """Return the end of the connection, if only that ends the body. aiohttp takes even a reset for such an end."""
-    if response.content_length is not None or "Transfer-Encoding" in response.headers or response.connection is None:
-        return None
-    protocol = response.connection.protocol
-    closed = protocol.closed if protocol is not None else None
-    if closed is not None:
-        closed.add_done_callback(lambda done: done.cancelled() or done.exception())  # or asyncio would log it
-    return closed

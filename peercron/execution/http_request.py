@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -30,8 +30,8 @@ from yarl import URL
 
 from peercron.core.model.task_kinds import HttpTask
 from peercron.core.service_steps import advised
-from peercron.execution.constants import CONNECT_S_MAX, HTTP_HEADER_BYTES_MAX, HTTP_HEADERS_MAX
-from peercron.execution.http_bodies import KeptBody, read_to_end
+from peercron.execution.constants import CONNECT_S_MAX, HTTP_BODY_BYTES_MAX, HTTP_HEADER_BYTES_MAX, HTTP_HEADERS_MAX
+from peercron.execution.http_bodies import KeptBody
 from peercron.execution.http_expectations import BodyCheck
 from peercron.execution.http_redirects import BROKEN_REDIRECT, REDIRECTS, RedirectChain
 from peercron.execution.tcp_keepalive import keep_alive
@@ -171,3 +171,36 @@ async def _read_response(response: ClientResponse, task: HttpTask, kept: KeptBod
     flaw = check.flaw(mask) if ok else ""
     summary = f"HTTP {status} {response.reason or ''}".rstrip() + (f", but the response {flaw}" if flaw else "")
     return Response(summary, ok and not flaw, response.headers.get("Retry-After", ""))
+
+
+async def read_to_end(response: ClientResponse, *consumers: Callable[[bytes], None]) -> None:
+    """Pass each chunk of the body to the consumers. Raises ClientPayloadError if the body breaks off.
+
+    A server may stop its work when the client hangs up, as PHP does. So a body is read even if nobody needs it.
+    """
+    closed, size = _closing_of(response), 0
+    try:
+        async for chunk in response.content.iter_any():
+            size += len(chunk)
+            for consume in consumers:
+                consume(chunk)
+            if size > HTTP_BODY_BYTES_MAX:
+                await asyncio.sleep(0)  # a compressed body yields many chunks without any wait
+        error = closed.exception() if closed is not None and closed.done() and not closed.cancelled() else None
+        if error is not None and isinstance(error.__cause__, ConnectionResetError | TimeoutError):
+            raise ClientPayloadError(str(error))
+    except ClientPayloadError as error:
+        raise ClientPayloadError(
+            f"the response (HTTP {response.status}) broke off after {size} bytes: {error}"
+        ) from None
+
+
+def _closing_of(response: ClientResponse) -> asyncio.Future[None] | None:
+    """Return the end of the connection, if only that ends the body. aiohttp takes even a reset for such an end."""
+    if response.content_length is not None or "Transfer-Encoding" in response.headers or response.connection is None:
+        return None
+    protocol = response.connection.protocol
+    closed = protocol.closed if protocol is not None else None
+    if closed is not None:
+        closed.add_done_callback(lambda done: done.cancelled() or done.exception())  # or asyncio would log it
+    return closed

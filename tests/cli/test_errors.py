@@ -12,7 +12,7 @@ import pytest
 
 from peercron.cli.errors import print_error
 from peercron.cli.options import Options
-from peercron.daemon.http.errors import tls_required_response
+from peercron.daemon.http.port import tls_required_response
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO

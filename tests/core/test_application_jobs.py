@@ -27,7 +27,7 @@ from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.planner.planner import Planner
-from peercron.daemon.background.tasks import delete_expired_jobs
+from peercron.daemon.background.local_tasks import delete_expired_jobs
 from peercron.formats.jobspec.parse import read_job
 from peercron.formats.jobspec.render import render_job
 from peercron.views import application_jobs as views

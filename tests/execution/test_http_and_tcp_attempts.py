@@ -458,7 +458,7 @@ async def test_an_internal_error_fails_the_attempt(node: Harness, monkeypatch: p
     async def broken(*_: object) -> None:
         raise AssertionError("a bug")
 
-    monkeypatch.setattr("peercron.execution.http_and_tcp_attempts.send_request", broken)
+    monkeypatch.setattr("peercron.execution.http_client.send_request", broken)
     result = await node.run(get("http://127.0.0.1:1/"))
     assert result.outcome is AttemptState.FAILED
     assert "a bug" in result.reason

@@ -36,6 +36,7 @@ BREAKS = (
     ("node/node.py", "import pysyncobj", "only consensus.raft uses pysyncobj"),
     ("daemon/http/__init__.py", "import msgpack", "only wire and the journal use msgpack"),
     ("node/node.py", "import aiohttp", "only the packages that speak HTTP use aiohttp"),
+    ("daemon/background/backups.py", "import peercron.alerts.senders", "the core of a node runs without aiohttp"),
     ("worker/worker.py", "import peercron.core.apply", "a worker runs without the modules of a member"),
     ("node/node.py", "import prometheus_client", "only metrics and http use prometheus_client"),
     ("daemon/http/routes/jobs/jobs.py", "import peercron.daemon.http.openapi.document", OPENAPI),

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
 from peercron.client.program_code import ProgramCode
 from peercron.clock import SystemClock
 from peercron.system.config.fields import CONFIG_VARIABLE, FIELDS
+from peercron.system.host import installation
 from peercron.version import __version__
 
 if TYPE_CHECKING:
@@ -89,7 +90,7 @@ def node_spec(peers: Peers, options: Sequence[str], *, leaves: bool, is_worker: 
     if is_worker:
         variables |= {name: os.environ.get(name, "") for name in _OF_WORKERS}
     # A node loads some of its modules late. So it must not outlive the deployment in which it is installed.
-    code = (os.path.realpath(sys.prefix), os.path.realpath(INSTALLED_IN), sys.version)
+    code = (os.path.realpath(sys.prefix), os.path.realpath(INSTALLED_IN), sys.version, installation.AT_START)
     asked = (peers.addresses, peers.is_given, peers.expect, leaves, list(options), variables, code)
     digest = hashlib.sha256(json.dumps(asked).encode())
     for path in _files(options, os.environ):

@@ -74,6 +74,8 @@ class OutputSender:
         self._unsent: dict[str, Unsent] = {}
         #: Names of the outputs that the disk had refused at the last check.
         self._unwritten: frozenset[str] = frozenset()
+        #: No output that had ended by this instant needs a mail. It is set if the node has run without this sender.
+        self.no_mail_until_ms = 0
         self.requests = KeeperRequests(node, clock, peers, certificates)
         self.replicator = OutputReplicator(node, clock, self.requests)
         self.mailer = OutputMailer(node, clock, relay)
@@ -127,10 +129,15 @@ class OutputSender:
         archived = {Copy.ARCHIVE} if self._node.settings.archive is not None else set()
         if self._known is None:
             # The node may have stopped before it has sent them. For older ones, only the list of mails tells.
-            recent = self._holdings.own.written_since(names, self._clock.wall_ms() - RECENT_S * 1_000)
+            since_ms = self._clock.wall_ms() - RECENT_S * 1_000
+            recent = self._holdings.own.written_since(names, since_ms)
+            is_later = self.no_mail_until_ms > since_ms
+            new = self._holdings.own.written_since(names, self.no_mail_until_ms) if is_later else recent
             was_mailed = self.mailer.recall(names)
             for name in names:
-                mail = set() if was_mailed.get(name, name not in recent) else {Copy.MAIL}
+                token, run_id = attempt_of(name)
+                is_new = name in new or self._node.runs_here(run_id, token)
+                mail = set() if was_mailed.get(name, not is_new) else {Copy.MAIL}
                 if copies := archived | mail:
                     self._unsent[name] = Unsent(copies, is_old=name not in recent)
         elif names is not self._known:

@@ -1,4 +1,4 @@
-"""Starts and stops all background tasks of a node."""
+"""Starts and stops the background tasks of a node. Those that are not in `local_tasks` need aiohttp."""
 
 from __future__ import annotations
 
@@ -6,43 +6,25 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from typing import Final
 
 from peercron.alerts.mail import mail_settings
 from peercron.alerts.senders import Outbox
 from peercron.clock import Clock
-from peercron.core.commands.application_jobs import ExpireApplicationJob
-from peercron.core.queries.jobs.application_jobs import has_expired
-from peercron.daemon.background import (
-    alert_sender,
-    backups,
-    dead_mans_switch,
-    history_copier,
-    outage_alerts,
-    output_retention,
-    output_sender,
-    problem_watcher,
-    secret_reencryption,
-)
+from peercron.daemon.background import alert_sender, dead_mans_switch, history_copier, outage_alerts, output_sender
 from peercron.daemon.background.handover import Handover
+from peercron.daemon.background.local_tasks import LocalTasks
 from peercron.daemon.background.outgoing_session import open_outside_session, open_session
 from peercron.daemon.background.output_keepers import TRIED_MAX, keepers
 from peercron.daemon.background.output_sender import OutputSender
 from peercron.daemon.background.relay import Relay
-from peercron.errors import ProposalError
+from peercron.execution import http_client  # noqa: F401 - a deployment may replace it before the first HTTP job
 from peercron.execution.outputs.copies import OutputCopies, check_copy
 from peercron.execution.process_attempts import file_stem
-from peercron.node.cooperative_iteration import filter_cooperatively
 from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.periodic import repeating
 
 log = logging.getLogger(__name__)
-
-EXPIRY_EVERY_S: Final = 600.0
-EXPIRY_PROPOSE_S: Final = 5.0
-#: Number of jobs that are deleted together.
-EXPIRY_BATCH: Final = 100
 
 
 class WorkerOutputs:
@@ -75,36 +57,43 @@ class BackgroundTasks:
     """The background tasks of one node. The routes use the public attributes too.
 
     Create this object in a running event loop. Close it after the HTTP server, because open responses use `session`.
+    `local`: the local tasks, if the caller starts and closes them.
     """
 
-    def __init__(self, node: NodePort, clock: Clock, certificates: NodeCertificates | None = None) -> None:
+    def __init__(
+        self,
+        node: NodePort,
+        clock: Clock,
+        certificates: NodeCertificates | None = None,
+        local: LocalTasks | None = None,
+    ) -> None:
         settings = node.settings
         self._node, self._clock, self._certificates = node, clock, certificates
+        self._local, self._owns_local = local or LocalTasks(node, clock, certificates), local is None
         #: The HTTP client for requests to other nodes.
         self.session = open_session()
         self._outside = open_outside_session(settings.proxy)
         self.outbox = Outbox(self._outside, mail_settings(settings))
-        self.output_copies = OutputCopies(settings.data_dir, settings.output_bytes_max)
+        self.output_copies, self.backups = self._local.output_copies, self._local.backups
         self.relay = Relay(node, clock, self.outbox, certificates)
         self.output_sender = output_sender.OutputSender(node, clock, self.session, certificates, self.relay)
         self.handover = Handover(node, clock, self.session, certificates, self.output_sender)
         self.outage_alerts = outage_alerts.OutageAlerts(node, clock, self.outbox, certificates)
-        self.backups = backups.Backups(node, clock)
         self._cleanup = AsyncExitStack()
         self._cleanup.push_async_callback(self.session.close)
         self._cleanup.push_async_callback(self._outside.close)
         self._cleanup.push_async_callback(self.output_sender.close)
-        self._cleanup.push_async_callback(self.backups.close)
+        if self._owns_local:
+            self._cleanup.push_async_callback(self._local.close)
 
     async def start(self) -> None:
         """Start the tasks. Each one pauses before its first action."""
         node, clock, certificates = self._node, self._clock, self._certificates
         node.keep_worker_outputs(WorkerOutputs(node, self.output_sender, self.output_copies).keep)
-        retention = output_retention.OutputRetention(
-            node, clock, self.output_copies.folder, self.output_sender.may_be_unsent
-        )
+        self._local.may_be_unsent = self.output_sender.may_be_unsent
+        if self._owns_local:
+            await self._local.start()
         alerts = alert_sender.AlertSender(node, clock, self.outbox, certificates)
-        problems = problem_watcher.ProblemWatcher(node, clock, certificates)
         pings = dead_mans_switch.WatcherPings(node, clock, self._outside, certificates)
         history = history_copier.HistoryCopier(node, clock, self.session, certificates)
         self._cleanup.callback(alerts.close)
@@ -112,42 +101,14 @@ class BackgroundTasks:
         self._cleanup.callback(self.outage_alerts.close)
         actions: tuple[tuple[Callable[[], Awaitable[None]], float], ...] = (
             (self.output_sender.look, output_sender.LOOK_EVERY_S),
-            (retention.remove_old, output_retention.REMOVE_EVERY_S),
             (alerts.look, alert_sender.LOOK_EVERY_S),
-            (problems.look, problem_watcher.LOOK_EVERY_S),
             (self.outage_alerts.look, outage_alerts.LOOK_EVERY_S),
             (pings.look, dead_mans_switch.LOOK_EVERY_S),
             (history.look, history_copier.LOOK_EVERY_S),
-            (self.backups.look, backups.LOOK_EVERY_S),
-            (lambda: delete_expired_jobs(node, clock), EXPIRY_EVERY_S),
         )
-        if node.settings.secret is not None:
-            actions += ((lambda: secret_reencryption.prepare_keys(node), secret_reencryption.PREPARE_EVERY_S),)
-        if node.settings.second_secret is not None:
-            actions += ((lambda: secret_reencryption.reencrypt_secrets(node), secret_reencryption.LOOK_EVERY_S),)
         for action, every_s in actions:
             await self._cleanup.enter_async_context(repeating(action, every_s))
 
     async def close(self) -> None:
         """Stop the tasks, cancel their requests, and close `session`."""
         await self._cleanup.aclose()
-
-
-async def delete_expired_jobs(node: NodePort, clock: Clock) -> None:
-    """Delete the expired jobs if this node leads. After a failure, the next call deletes the rest."""
-    if node.leader() != node.name:
-        return
-    state, now_ms = node.state, clock.wall_ms()
-    expired = await filter_cooperatively(
-        lambda uid: uid in state.jobs and has_expired(state, state.jobs[uid], now_ms), tuple(state.application_jobs)
-    )
-    for start in range(0, len(expired), EXPIRY_BATCH):
-        proposals = [
-            node.propose(ExpireApplicationJob(uid), EXPIRY_PROPOSE_S) for uid in expired[start : start + EXPIRY_BATCH]
-        ]
-        for result in await asyncio.gather(*proposals, return_exceptions=True):
-            if isinstance(result, ProposalError):
-                log.info("application_jobs_not_expired", extra={"reason": str(result)})
-                return
-            if isinstance(result, BaseException):
-                raise result

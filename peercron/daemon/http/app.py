@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator
 
 from aiohttp import web
 
@@ -14,7 +14,7 @@ from peercron.daemon.http.auth import TOKEN_SYNC, TokenSync, authorize
 from peercron.daemon.http.commit import check_idempotency_headers
 from peercron.daemon.http.connection_limits import CONNECTIONS, Connections, connections_max, watch_connection
 from peercron.daemon.http.definition_access import without_foreign_jobs
-from peercron.daemon.http.errors import SERVER_LOG, BadRequest, handle_errors, tls_required_response
+from peercron.daemon.http.errors import SERVER_LOG, BadRequest, handle_errors
 from peercron.daemon.http.foreign_scripts import OWN_CODE, check_script
 from peercron.daemon.http.group_rights import GROUP_RIGHTS, GroupRights
 from peercron.daemon.http.interfaces import (
@@ -31,6 +31,7 @@ from peercron.daemon.http.interfaces import (
 from peercron.daemon.http.origin_and_host_checks import reject_cross_origin
 from peercron.daemon.http.outputs.recent import RECENT_OUTPUTS, RecentOutputs
 from peercron.daemon.http.polled_results import REUSED_RESULTS
+from peercron.daemon.http.port import HttpPort
 from peercron.daemon.http.request_parameters import Handler, Route, allows_stale, check_names, fresh_state
 from peercron.daemon.http.response import LAST_CHANGES, LastChanges, add_headers
 from peercron.daemon.http.reverse_proxies import read_proxy_headers, restore_paths
@@ -53,10 +54,6 @@ from peercron.node.port import NodePort
 from peercron.node.queue_waiters import WaitersByQueue
 from peercron.node.shared_state_feed import StateFeed
 from peercron.system.config.fields import nearest
-from peercron.system.config.settings import Settings
-from peercron.system.net.acceptor import Acceptor
-from peercron.system.net.address import is_unspecified, split_address
-from peercron.system.net.host_addresses import cannot_listen, is_missing_address
 from peercron.system.net.tls.certificates import NodeCertificates
 
 BODY_BYTES_MAX = 1024 * 1024
@@ -183,39 +180,19 @@ async def _chunks(body: memoryview) -> AsyncIterator[memoryview]:
 class Server:
     """The HTTP server of one node. It listens until it is closed."""
 
-    def __init__(self, runner: web.AppRunner, settings: Settings, certificates: NodeCertificates | None) -> None:
+    def __init__(self, runner: web.AppRunner, port: HttpPort) -> None:
         server, connections = runner.server, runner.app[CONNECTIONS]
         assert server is not None, "`runner.setup()` must be awaited first"
         restore_paths(server)
-        self._runner, self._connections, self._certificates = runner, connections, certificates
+        self._runner, self._connections, self._port = runner, connections, port
         self.app = runner.app
-        self._acceptor = Acceptor(
-            lambda: connections.protocol(server),
-            tls=lambda address: certificates.http_server_at(address) if certificates else None,
-            admit=connections.admit,
-            plain_response=tls_required_response(settings.http_url) if certificates else b"",
-        )
-        self._port = split_address(settings.http)[1]
         #: Base URL of the server.
-        self.url = settings.http_url
-
-    async def listen(self, host: str) -> None:
-        """Start listening on `host`. Raises OSError if the address is unavailable."""
-        await self._acceptor.listen(host, self._port)
-        if self._certificates is not None:
-            self._certificates.set_addresses(each for each in self._acceptor.hosts() if not is_unspecified(each))
-
-    def hosts(self) -> list[str]:
-        """Return the IP addresses at which it listens."""
-        return self._acceptor.hosts()
-
-    def listen_at(self, addresses: Collection[str]) -> Mapping[str, OSError]:
-        """Listen at these IP addresses from now on. Returns the error of each that is not available."""
-        return self._acceptor.listen_at(addresses, self._port)
+        self.url = runner.app[NODE].settings.http_url
+        port.serve(lambda: connections.protocol(server), connections.admit)
 
     async def close(self) -> None:
         """Stop listening. Open responses get SHUTDOWN_S to finish."""
-        await self._acceptor.close()
+        await self._port.close()
         self._connections.close()
         await self._runner.cleanup()
 
@@ -226,10 +203,11 @@ async def serve(
     clock: Clock | None = None,
     certificates: NodeCertificates | None = None,
     own_code: OwnCode | None = None,
+    port: HttpPort | None = None,
 ) -> Server:
     """Start the server on `settings.http`, without TLS if there are no certificates.
 
-    If the host does not have that address now, the server listens nowhere; see `daemon.listening`.
+    `port`: that port, if the caller listens there itself.
 
     Raises:
         ConfigError: the address cannot be used.
@@ -237,14 +215,14 @@ async def serve(
     >>> server = await serve(node, background)    # doctest: +SKIP
     >>> await server.close()                      # doctest: +SKIP
     """
-    settings = node.settings
     runner = web.AppRunner(make_app(node, background, clock, certificates, own_code), shutdown_timeout=SHUTDOWN_S)
     await runner.setup()
-    server = Server(runner, settings, certificates)
+    if port is not None:
+        return Server(runner, port)
+    server = Server(runner, port := HttpPort(node.settings, certificates))
     try:
-        await server.listen(split_address(settings.http)[0])
-    except OSError as error:
-        if not is_missing_address(error):
-            await server.close()
-            raise cannot_listen("--http", settings.http, error) from None
+        await port.listen()
+    except BaseException:
+        await server.close()
+        raise
     return server

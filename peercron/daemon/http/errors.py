@@ -207,34 +207,6 @@ def problem_response(
     return web.Response(status=status, body=encode_json(body), content_type="application/problem+json", headers=headers)
 
 
-def tls_required_response(url: str) -> bytes:
-    """Return the response to a request without TLS, which this server refuses. `url`: the server's https:// address."""
-    body = encode_json(
-        {
-            "type": "urn:peercron:problem:bad_request",
-            "title": "Bad Request",
-            "status": 400,
-            "detail": (
-                f"this node uses TLS: its address begins with https://, as in {url}; with --tls auto, an access token "
-                "in PEERCRON_TOKEN or PEERCRON_TOKEN_FILE is all that a command needs (a run that began before TLS was "
-                "turned on keeps its old PEERCRON_URL and cannot use the cluster: start it again)"
-            ),
-            "code": "bad_request",
-            "retryable": False,
-            "errors": [],
-            "steps": [],
-        }
-    )
-    lines = (
-        "HTTP/1.1 400 Bad Request",
-        "Content-Type: application/problem+json",
-        f"Content-Length: {len(body)}",
-        "Connection: close",
-        "Peercron-Index: 0",
-    )
-    return "\r\n".join((*lines, "", "")).encode() + body
-
-
 class _MalformedRequestFilter(logging.Filter):
     """Logs one debug line instead of aiohttp's traceback if a request is unreadable or its connection was lost."""
 

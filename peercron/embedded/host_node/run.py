@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from peercron.client.launcher import node_for_calls
 from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, read_record, write_record
-from peercron.daemon.python_gc import few_collections
+from peercron.daemon.node_imports import import_node, is_lone
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node import placement
 from peercron.embedded.host_node.connections import Connections
@@ -270,25 +270,9 @@ class HostNode:
 
 def _import_node(settings: Settings) -> None:
     """Import the modules of a node. Raises ConfigError if the file of --seed is invalid."""
-    with few_collections():
-        _import_raft_library()
-        import_module("peercron.daemon.run")
+    import_node(with_http=not is_lone(settings))
     if settings.seed is not None:
         import_module("peercron.formats.jobspec.commands").seed_command(settings.seed)
-
-
-def _import_raft_library() -> None:
-    """Import pysyncobj without `cryptography`, which it loads for a feature that peercron does not use.
-
-    Many applications have that package installed, and it would cost their node several MiB.
-    """
-    if "cryptography" in sys.modules:
-        return
-    sys.modules["cryptography"] = None  # type: ignore[assignment] # the import then raises ImportError
-    try:
-        import_module("pysyncobj")
-    finally:
-        del sys.modules["cryptography"]
 
 
 def _pin(settings: Settings) -> str:

@@ -7,24 +7,19 @@ import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import NamedTuple
-
-from aiohttp import ClientError, ClientSession, DummyCookieJar, TCPConnector
+from typing import TYPE_CHECKING, NamedTuple
 
 from peercron.core.model.health_checks import CommandProbe, EndpointProbe, FileProbe, Probe, ProcessProbe, UrlProbe
 from peercron.core.model.watched_files import FileIdentity
 from peercron.execution.probes.command import run_command
 from peercron.execution.probes.file_identity import identify, identify_absence
-from peercron.execution.probes.limits import (
-    HEADER_BYTES_MAX,
-    HEADERS_MAX,
-    PID_FILE_BYTES_MAX,
-    PROCESS_NAME_BYTES_MAX,
-    THREADS_MAX,
-)
-from peercron.system.net.tls.extra_authorities import trust_also, trust_for
+from peercron.execution.probes.limits import PID_FILE_BYTES_MAX, PROCESS_NAME_BYTES_MAX, THREADS_MAX
+from peercron.system.late_imports import load
 from peercron.system.redaction.credentials import without_passwords
 from peercron.system.text.decoding import without_surrogates
+
+if TYPE_CHECKING:
+    from peercron.execution.http_client import ClientSession
 
 
 class Result(NamedTuple):
@@ -50,11 +45,13 @@ class Prober:
         `host`: the host of the checked node. A probe that names only a port connects to this host.
         """
         try:
+            if isinstance(probe, UrlProbe):
+                await load("peercron.execution.http_client")
             async with asyncio.timeout(timeout_s):
                 result = await self._look(probe, host)
         except TimeoutError:
             return Result(False, f"no answer within {timeout_s:g} s")
-        except (OSError, ClientError, ValueError) as error:
+        except (OSError, ValueError) as error:
             result = Result(False, str(error) or type(error).__name__)
         return result._replace(detail=without_passwords(without_surrogates(result.detail)))
 
@@ -81,23 +78,10 @@ class Prober:
                 return await self._in_thread(_file, path)
 
     async def _url(self, probe: UrlProbe) -> Result:
-        if self._session is None:
-            # A new connection for each probe, because a reused one does not show whether the server accepts
-            # connections.
-            connector = TCPConnector(limit=0, force_close=True)
-            self._session = ClientSession(
-                connector=connector,
-                cookie_jar=DummyCookieJar(),
-                max_line_size=HEADER_BYTES_MAX,
-                max_field_size=HEADER_BYTES_MAX,
-                max_headers=HEADERS_MAX,
-            )
-        trusted = await trust_for(probe.url)
-        if probe.ca:
-            trusted = await asyncio.get_running_loop().run_in_executor(self._threads, trust_also, probe.ca)
-        async with self._session.get(probe.url, allow_redirects=False, ssl=trusted) as answer:
-            well = answer.status in probe.expect_status if probe.expect_status else 200 <= answer.status < 300
-            return Result(well, f"HTTP {answer.status} {answer.reason or ''}".rstrip())
+        from peercron.execution import http_client as http
+
+        self._session = self._session or http.open_probe_session()
+        return Result(*await http.probe_url(self._session, probe, self._threads))
 
 
 async def _endpoint(host: str, port: int) -> Result:

@@ -16,7 +16,7 @@ import select
 import socket
 import ssl
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -99,6 +99,7 @@ class Acceptor:
         admit: called for each new connection before anything is read. If it returns False, the connection is closed.
         failed: called with the client's IP address and the error if a TLS handshake fails.
         plain_response: the answer to a client that sends an HTTP request without TLS although TLS is required.
+        prepare: awaited before connections are accepted, once a client waits. Clients stay in the backlog meanwhile.
     """
 
     def __init__(
@@ -109,9 +110,10 @@ class Acceptor:
         admit: Callable[[], bool] = lambda: True,
         failed: Callable[[str, ssl.SSLError], None] | None = None,
         plain_response: bytes = b"",
+        prepare: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         self._protocol, self._tls, self._admit, self._failed = protocol, tls, admit, failed or _log_failure
-        self._plain_response = plain_response
+        self._plain_response, self.prepare = plain_response, prepare
         #: IP address -> the socket that listens there, and the task that accepts its connections.
         self._accepting: dict[str, tuple[socket.socket, asyncio.Task[None]]] = {}
         #: The connections that are being set up, by their tasks.
@@ -162,6 +164,9 @@ class Acceptor:
     async def _accept(self, listening: socket.socket) -> None:
         refused, in_turn = False, 0
         while True:
+            if (prepare := self.prepare) is not None:
+                await _wait_until_readable(listening)
+                await prepare()
             if len(self._opening) >= OPENING_MAX:
                 await _wait_until_readable(listening)
                 await self._make_room()

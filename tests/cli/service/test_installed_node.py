@@ -14,7 +14,7 @@ from peercron.cli.root import cli
 from peercron.cli.service.installed_node import advice_on_this_host
 from peercron.cli.service_steps import print_steps_of_error
 from peercron.clock import SystemClock
-from peercron.daemon.http.errors import tls_required_response
+from peercron.daemon.http.port import tls_required_response
 from peercron.errors import Refused
 from peercron.formats.api.credentials import is_root_credential, split_pin
 from peercron.system.net.tls.authority import Authority

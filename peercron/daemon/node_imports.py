@@ -1,0 +1,36 @@
+"""Imports the modules with which a node starts. That takes most of the start."""
+
+from __future__ import annotations
+
+import sys
+from importlib import import_module
+
+from peercron.daemon.python_gc import few_collections
+from peercron.system.config.settings import Settings
+
+
+def is_lone(settings: Settings) -> bool:
+    """Return whether the settings name no other member. An application's node then loads HTTP late; see `services`."""
+    return len(settings.peers) <= 1 and not settings.join and not settings.expect
+
+
+def import_node(*, with_http: bool = True) -> None:
+    with few_collections():
+        _import_raft_library()
+        import_module("peercron.daemon.run")
+        if with_http:
+            import_module("peercron.daemon.http.app")
+
+
+def _import_raft_library() -> None:
+    """Import pysyncobj without `cryptography`, which it loads for a feature that peercron does not use.
+
+    That package would cost each node several MiB. Later imports of it work as usual.
+    """
+    if "cryptography" in sys.modules:
+        return
+    sys.modules["cryptography"] = None  # type: ignore[assignment] # the import then raises ImportError
+    try:
+        import_module("pysyncobj")
+    finally:
+        del sys.modules["cryptography"]

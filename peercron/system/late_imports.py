@@ -1,0 +1,51 @@
+"""Imports modules while a node runs: without stopping its event loop, and never from another release.
+
+A node outlives deployments, which may replace or delete its files.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from importlib import import_module, invalidate_caches
+from typing import Final
+
+from peercron.system.host import installation
+
+CHANGED: Final = "peercron or one of its libraries was replaced or deleted on the disk since the node has started"
+ADVICE: Final = "stop all processes of the application on this host, and start them again"
+
+#: Two threads that import at once can get each other's unfinished modules.
+_one_at_a_time: Final = threading.Lock()
+#: The modules that were there before an import that is running or has failed. Others may be unfinished, or foreign.
+_sound: set[str] | None = None
+
+
+class NotLoaded(OSError):
+    """A module cannot be imported now. The message says why, and what to do."""
+
+
+async def load(module: str) -> None:
+    """Import a module in a thread, so that an `import` statement then finds it at once. Raises NotLoaded."""
+    if module not in sys.modules or (_sound is not None and module not in _sound):
+        await asyncio.to_thread(_import, module)
+
+
+def _import(module: str) -> None:
+    global _sound  # noqa: PLW0603 - it describes `sys.modules`
+    with _one_at_a_time:
+        try:
+            _require_same_releases()
+            _sound = set(sys.modules) if _sound is None else _sound
+            invalidate_caches()
+            import_module(module)
+            _require_same_releases()
+        except Exception as error:
+            raise NotLoaded(f"the node cannot load its code for HTTP: {error}; {ADVICE}") from error
+        _sound = None
+
+
+def _require_same_releases() -> None:
+    if installation.installed() != installation.AT_START:
+        raise ImportError(CHANGED)
