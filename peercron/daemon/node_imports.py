@@ -20,6 +20,7 @@ def import_node(*, with_http: bool = True) -> None:
         import_module("peercron.daemon.run")
         if with_http:
             import_module("peercron.daemon.http.app")
+            import_module("peercron.daemon.seed")
 
 
 def _import_raft_library() -> None:

@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -18,9 +18,6 @@ from typing import Any, Final, Literal, NamedTuple, TypeVar
 from peercron.clock import SystemClock
 from peercron.consensus.raft import KernelMismatch
 from peercron.core import rules
-from peercron.core.command_result import Refusal
-from peercron.core.model.jobs import Definition
-from peercron.core.names import short_name
 from peercron.core.service_steps import RESTART, advised
 from peercron.daemon.damaged_data import advice_for
 from peercron.daemon.http.port import HttpPort
@@ -28,7 +25,6 @@ from peercron.daemon.listening import Listeners, Port
 from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.long_turns import LongTurnLog
 from peercron.daemon.node_imports import is_lone
-from peercron.daemon.overview.job_preview import notes_on_obstacles
 from peercron.daemon.own_address import next_address, wait_for_address, wait_for_late_address
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.daemon.recovery import DAMAGE
@@ -45,7 +41,6 @@ from peercron.errors import (
     DiskFull,
     Expelled,
     NoLeader,
-    OutcomeUnknown,
     PeercronError,
     PeerRejected,
     ProposalError,
@@ -56,9 +51,7 @@ from peercron.execution.attached.own_code import OwnCode
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.guardian_client.restart import GuardianNotStarted
-from peercron.formats.jobspec.commands import seed_command
 from peercron.node import Node, NodeApi
-from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.join import AddressLost
 from peercron.node.membership.own_membership import FINAL
@@ -86,10 +79,8 @@ RESTART_ADVICE: Final = advised("then start this node again; no acknowledged wri
 HALT_ADVICE: Final = advised("check its disk, then start it again; if it halts again, replace it", RESTART)
 #: Pause between two checks whether the node is ready.
 READY_CHECK_S: Final = 0.05
-#: Timeout of one try to apply the file of --seed, or to create the first token.
-SEED_TIMEOUT_S: Final = 10.0
-#: Pause between two tries to apply the file of --seed.
-SEED_PAUSE_S: Final = 1.0
+#: Timeout of one try to create the first token.
+FIRST_TOKEN_S: Final = 10.0
 #: Pause between two tries to create the first token.
 FIRST_TOKEN_PAUSE_S: Final = 0.2
 #: With --first-token, a new node may find that its cluster already exists. It then waits this long for another node to
@@ -494,7 +485,7 @@ async def _create_first_token(node: Node, api: NodeApi) -> None:
     first, since_s = node.first_token, node.clock.monotonic()
     while not api.state.tokens:
         with suppress(ProposalError):  # for example, there is no leader: try again
-            if await api.store_first_token(node.clock.monotonic() + SEED_TIMEOUT_S):
+            if await api.store_first_token(node.clock.monotonic() + FIRST_TOKEN_S):
                 break
         waited_s = node.clock.monotonic() - since_s
         if first.is_wanted is False and waited_s > FOUNDING_S and api.state.level in rules.TOKENS:
@@ -510,34 +501,10 @@ async def _create_first_token(node: Node, api: NodeApi) -> None:
 
 
 async def _apply_seed(api: NodeApi) -> None:
-    """Apply the file of --seed if the cluster has no jobs. The check and the change are one atomic command."""
-    if api.settings.seed is None:
-        return
-    command, logged = seed_command(api.settings.seed, lambda note: log.warning("seed_note", extra={"note": note})), ""
-    while True:
-        try:
-            await api.propose(command, SEED_TIMEOUT_S)
-        except ProposalError as error:
-            # After an unknown outcome, the command can be repeated: it does nothing if there are jobs.
-            if not error.retryable and error.code != OutcomeUnknown.code:
-                if str(error) != logged:
-                    logged = str(error)
-                    log.info("seed_not_applied", extra={"reason": logged})
-                # After UNSUPPORTED, try again, because the command works as soon as all members are upgraded.
-                if error.code != Refusal.UNSUPPORTED:
-                    return
-            await asyncio.sleep(SEED_PAUSE_S)
-        else:
-            log.info("seed_applied", extra={"file": str(api.settings.seed)})
-            await _log_obstacles(api, command.definitions)
-            return
+    if api.settings.seed is not None:
+        from peercron.daemon.seed import apply_seed  # few nodes need its many modules
 
-
-async def _log_obstacles(api: NodeApi, definitions: Iterable[Definition]) -> None:
-    """Log what keeps the keys of seeded jobs from their effect, such as a pool that the file does not declare."""
-    async for definition in iterate_cooperatively(definitions):
-        for note in notes_on_obstacles(api.state, definition, api.state.now_ms):
-            log.warning("seed_note", extra={"note": f"{api.settings.seed}: job {short_name(definition.key)}: {note}"})
+        await apply_seed(api, api.settings.seed)
 
 
 def _exit_disk_full(error: DiskFull) -> int:

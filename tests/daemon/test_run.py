@@ -102,7 +102,7 @@ async def test_a_seed_is_sent_until_its_outcome_is_known(tmp_path: Path, monkeyp
         sent.append(command)
         raise errors.pop(0)
 
-    monkeypatch.setattr(run, "SEED_PAUSE_S", 0.0)
+    monkeypatch.setattr("peercron.daemon.seed.SEED_PAUSE_S", 0.0)
     api: Any = SimpleNamespace(settings=SimpleNamespace(seed=tmp_path / "jobs.toml"), propose=propose)
     await run._apply_seed(api)
     assert len(sent) == 4

@@ -25,8 +25,8 @@ from peercron.core.queries.nodes.late_founders import real_problems
 from peercron.core.reasons import coded, shortened
 from peercron.daemon.doctor.backups import backup_findings
 from peercron.daemon.doctor.certificates import certificate_findings
+from peercron.daemon.doctor.clock import clock_findings
 from peercron.daemon.doctor.disk import FullDisk, disk_findings, full_disk
-from peercron.daemon.doctor.node import clock_findings
 from peercron.errors import ProposalError
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.node.port import NodePort

@@ -9,12 +9,12 @@ from typing import Final
 from peercron.alerts import sendmail_socket
 from peercron.alerts.mail import sendmail_program
 from peercron.core.histogram import Histogram
-from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.service_steps import SEE_DATA_DIR, SEE_LOG, Action, ServiceStep, advised, change_setting
 from peercron.daemon.doctor.backups import backup_findings
+from peercron.daemon.doctor.clock import clock_findings
 from peercron.daemon.doctor.disk import disk_findings
 from peercron.daemon.doctor.logged_warnings import RECENT_MS, logged_findings, still_open
 from peercron.node.history.damage import aside_path
@@ -25,7 +25,7 @@ from peercron.system.host.file_status import exists
 from peercron.system.host.job_users import install_command, is_named
 from peercron.system.host.machine import own_account
 from peercron.system.net.address import is_loopback, split_address
-from peercron.system.telemetry.counters import Counters, Gauges
+from peercron.system.telemetry.counters import Counters
 from peercron.system.telemetry.recent_warnings import PROBLEMS, LoggedProblem
 from peercron.units import counted, format_instant
 from peercron.views.doctor.finding import Finding, critical, note, warning
@@ -154,22 +154,6 @@ def _mail(where: str, node: NodePort) -> Iterator[Finding]:
         what = f"this host has no sendmail program, so the node cannot send mail for: {named}"
         advice = "install sendmail, or start the node with --smtp HOST:PORT"
         yield warning("no_sendmail", where, what, advised(advice, change_setting("--smtp", "HOST:PORT")))
-
-
-def clock_findings(where: str, gauges: Gauges) -> Iterator[Finding]:
-    """Yield a finding if the clock of this host differs too much from the others."""
-    off_ms = gauges.deviation_ms
-    reference, effect = "the median of all clocks", "so the node should not lead, and cannot run jobs in mode slice"
-    if len(gauges.offsets_ms) == 1:  # two clocks have no useful median, so report how far they are apart
-        (peer, offset_ms), *_ = gauges.offsets_ms.items()
-        off_ms, reference = -round(offset_ms), f"the clock of {peer}"
-        effect = "so jobs in mode slice may stop on one or both nodes"
-    what = f"the clock is {off_ms:+} ms off {reference}; the limit is {CLOCK_BOUND_MS} ms"
-    advice = "check the time service of the host: chronyc tracking, or timedatectl"
-    if abs(off_ms) > CLOCK_BOUND_MS:
-        yield critical("clock_off", where, f"{what}, {effect}", advice)
-    elif abs(off_ms) > CLOCK_BOUND_MS // 2:
-        yield warning("clock_off", where, what, advice)
 
 
 def _speed(where: str, counters: Counters) -> Iterator[Finding]:

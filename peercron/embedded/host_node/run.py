@@ -272,7 +272,7 @@ def _import_node(settings: Settings) -> None:
     """Import the modules of a node. Raises ConfigError if the file of --seed is invalid."""
     import_node(with_http=not is_lone(settings))
     if settings.seed is not None:
-        import_module("peercron.formats.jobspec.commands").seed_command(settings.seed)
+        import_module("peercron.daemon.seed").seed_command(settings.seed)
 
 
 def _pin(settings: Settings) -> str:
