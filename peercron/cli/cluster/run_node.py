@@ -83,7 +83,8 @@ def node(**flags: Any) -> int:
         if settings.seed is not None:
             import_module("peercron.formats.jobspec.commands").seed_command(settings.seed)
         import_module("peercron.system.telemetry.logging_setup").configure(settings)
-        run_node = import_module("peercron.daemon.run").run_node
+        import_module("peercron.daemon.node_imports").import_node()
+    run_node = import_module("peercron.daemon.run").run_node
     wait_for_parent(os.environ)
     code: int = import_module("asyncio").run(run_node(settings, read))
     return code
