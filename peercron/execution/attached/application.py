@@ -6,8 +6,9 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from peercron.clock import Clock
+from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import ClassTask
+from peercron.core.model.task_kinds import ApplicationTask, ClassTask
 from peercron.execution import reasons
 from peercron.execution.attached.attempts import AttachedAttempts
 from peercron.execution.attached.failures import FailureReports
@@ -59,6 +60,13 @@ class Application:
         else:  # this also finds out whether the job has moved
             self.attempts.launch(spec)
         self.attempts.extend(spec.run_id, spec.token, lost_after_s)
+
+    def runs_inside(self, definition: Definition) -> bool:
+        """Return whether the job needs no guardian, as far as the attached processes have told so far."""
+        task = definition.task
+        if not isinstance(task, ClassTask):
+            return isinstance(task, ApplicationTask)
+        return task.target in self._undeclared or not self.attempts.needs_own_process(definition, task)
 
     def stop(self, run_id: str, token: int, reason: str) -> None:
         self._in_own_process.discard((run_id, token))

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock
+from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.names import RESULTS_MISSING
@@ -142,7 +143,7 @@ class AttachedAttempts:
         self._handle_change()
         return [attempt.spec for attempt in self._attempts.values()]
 
-    def needs_own_process(self, spec: AttemptSpec, task: ClassTask) -> bool:
+    def needs_own_process(self, spec: AttemptSpec | Definition, task: ClassTask) -> bool:
         """Return whether the attempt must run in a class process. False also while no process is attached."""
         if (newest := self._processes.newest(task.target.partition(":")[0])) is None:
             return False

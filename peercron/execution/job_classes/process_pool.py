@@ -16,10 +16,12 @@ import logging
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple, cast
 
 from peercron.core.error_lines import find_error_line
+from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import ClassTask
 from peercron.execution.constants import (
     CLASS_PROCESS_MODULES_MAX,
@@ -67,7 +69,7 @@ class Interpreter(NamedTuple):
     in_process: bool = False
 
 
-def has_own_process_keys(spec: AttemptSpec, task: ClassTask) -> bool:
+def has_own_process_keys(spec: AttemptSpec | Definition, task: ClassTask) -> bool:
     """Return whether the job's definition has variables, a directory or limits that need a fresh process."""
     return bool(task.env or task.env_file or task.cwd or task.memory_max_bytes or spec.processes_max)
 
@@ -123,6 +125,7 @@ class ClassProcessPool:
         #: Keys of the waiting class processes, the oldest first.
         self._waiting: dict[str, None] = {}
         self._scans: dict[str, asyncio.Future[dict[str, Any]]] = {}
+        self._new_guardian = asyncio.Event()
         self._pause_s = CLASS_PROCESS_PAUSE_S_MIN
         self._pause_timer: asyncio.TimerHandle | None = None
         self.reused = ReusedProcesses(self._end)
@@ -232,7 +235,9 @@ class ClassProcessPool:
                 result = await ended
             if result["outcome"] == "lost":
                 # The node probably has no guardian or no lease right now. After this pause, `scan` tries again.
-                await asyncio.sleep(IMPORT_PAUSE_S)
+                self._new_guardian.clear()
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._new_guardian.wait(), IMPORT_PAUSE_S)
             elif result["outcome"] == "succeeded":
                 result = result | {"modules": json.loads(await asyncio.to_thread(path.read_bytes))}
             return result
@@ -271,6 +276,11 @@ class ClassProcessPool:
         if self._pause_timer is not None:
             self._pause_timer.cancel()
             self._pause_timer = None
+
+    def on_guardian_ready(self) -> None:
+        """Start the class processes and imports that have waited for a guardian."""
+        self._new_guardian.set()
+        self.refill()
 
     def on_guardian_dead(self) -> None:
         """Forget the waiting class processes, and mark running imports as lost. Both end with the guardian."""
