@@ -7,7 +7,7 @@ At the level debug, a thread looks at the stack of the loop's thread while the t
 the thread has seen most often. This is off by default, because reading the frames of a running thread can crash Python.
 
 Waking up is most of what an idle node costs. So the node calls `beat` when it is awake anyway, and the timer fires only
-if those calls stop.
+if those calls stop. While an only member rests, there is no timer at all. A `WatchedLoop` then tells when it sleeps.
 """
 
 from __future__ import annotations
@@ -16,12 +16,13 @@ import asyncio
 import logging
 import math
 import os
+import selectors
 import threading
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from types import CodeType, FrameType
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from peercron.clock import Clock, SystemClock, thread_seconds
 from peercron.system.host.thread_stacks import stack_of
@@ -68,6 +69,33 @@ class Times(NamedTuple):
         return max((self.cpu_s, "computing"), (self.queued_s, "waiting_for_cpu"), (waiting_s, "waiting"))[1]
 
 
+class _Selector(selectors.DefaultSelector):
+    #: The log that has no timer now. None: there is none.
+    resting: LongTurnLog | None = None
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        if (watch := self.resting) is None:
+            return super().select(timeout)
+        watch.beat()
+        ready = super().select(timeout)
+        watch.woken(math.inf if timeout is None else timeout)
+        return ready
+
+
+class WatchedLoop(asyncio.SelectorEventLoop):
+    """An event loop whose long turns can be found without a timer."""
+
+    def __init__(self) -> None:
+        self.watched_selector = _Selector()
+        super().__init__(self.watched_selector)
+
+
+def run_watched(work: Coroutine[Any, Any, int]) -> int:
+    """Like `asyncio.run`, but in a `WatchedLoop`."""
+    with asyncio.Runner(loop_factory=WatchedLoop) as runner:
+        return runner.run(work)
+
+
 class LongTurnLog:
     """Watches the running event loop between `start` and `stop`.
 
@@ -81,6 +109,8 @@ class LongTurnLog:
         self._loop, self._loop_thread = asyncio.get_running_loop(), threading.get_ident()
         self._stopped = threading.Event()
         self._is_sampling = False
+        #: Returns whether the node rests, so that the timer would be its only reason to wake up.
+        self.rests: Callable[[], bool] = lambda: False
         self._timer: asyncio.Handle | None = None
         #: From when a beat postpones the timer. Before the first tick and after `stop`, none does.
         self._postpones_s = math.inf
@@ -107,13 +137,19 @@ class LongTurnLog:
         now_s = self._clock.monotonic()
         if now_s < self._postpones_s:
             self._alive_s = now_s
-        elif self._timer is not None:
-            self._timer.cancel()
+        else:
+            if self._timer is not None:
+                self._timer.cancel()
             self._tick(POSTPONED_S)
             self._postpones_s = now_s + POSTPONE_EVERY_S
 
+    def woken(self, timeout_s: float) -> None:
+        """Note that the event loop has slept since the last beat. Only the time beyond `timeout_s` counts as a turn."""
+        self._alive_s = min(self._clock.monotonic(), self._alive_s + timeout_s)
+
     def stop(self) -> None:
         self._stopped.set()
+        self._follow_rest()
         self._postpones_s = math.inf
         if self._timer is not None:
             self._timer.cancel()
@@ -139,8 +175,16 @@ class LongTurnLog:
                 queued_ns = int(os.pread(self._schedstat, 100, 0).split()[1])
         return Times(self._clock.monotonic(), thread_seconds(), queued_ns / 1e9)
 
+    def _follow_rest(self) -> bool:
+        """Let the loop report its sleep if it may do without the timer. Returns whether it may."""
+        if not isinstance(self._loop, WatchedLoop):
+            return False
+        rests = self.rests() and not self._is_sampling and not self._stopped.is_set()
+        self._loop.watched_selector.resting = self if rests else None
+        return rests
+
     def _tick(self, next_s: float = 0.0) -> None:
-        self._timer = self._loop.call_later(next_s or TICK_S, self._tick)
+        self._timer = None if self._follow_rest() else self._loop.call_later(next_s or TICK_S, self._tick)
         before, now = self._last, self._times()
         took_s, seen = now.elapsed_s - self._alive_s, self._seen
         self._last = now

@@ -16,6 +16,7 @@ from typing import Final
 from peercron.core.service_steps import advised, change_setting
 from peercron.daemon.damaged_data import Remains
 from peercron.errors import ConfigError, PeercronError
+from peercron.system import periodic
 from peercron.system.config.address_finder import last_address
 from peercron.system.config.settings import ReadSettings, Settings
 from peercron.system.net.address import is_bindable, is_local, split_address
@@ -107,7 +108,7 @@ async def next_address(
     settled: frozenset[str] | None = None
     candidate = ""
     while True:
-        await asyncio.sleep(MOVE_CHECK_S)
+        await periodic.pause(MOVE_CHECK_S)
         own, before, candidate = await asyncio.to_thread(host_addresses), candidate, ""
         is_led = has_leader()
         may_move = own != settled if is_led else known_at() not in ("", settings.self_address)

@@ -13,6 +13,7 @@ import socket
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from peercron.system import periodic
 from peercron.system.background_tasks import Tasks, start_task
 
 if TYPE_CHECKING:  # a worker must not load the node's modules
@@ -133,7 +134,7 @@ class SystemdReporter:
             sign_of_life = "WATCHDOG=1\n" if self.api is None or self.api.alive() else ""
             timeout = self._new_timeout() if every_s else ""
             notify(f"{timeout}{sign_of_life}STATUS={self._status()}")
-            await asyncio.sleep(every_s or STATUS_S)
+            await periodic.pause(every_s or STATUS_S)
 
     def _new_timeout(self) -> str:
         """Return the line that turns the watchdog off or on again, or "". Such a line also restarts its count."""

@@ -36,7 +36,7 @@ from peercron.core.queries.runs.history_rows import known_moves, known_rows
 from peercron.errors import Refused
 from peercron.node.history.audit_backlog import AuditBacklog
 from peercron.node.history.audit_table import AuditGap, audit_gaps
-from peercron.node.history.damage import Loss, aside_path, damage_of, delete
+from peercron.node.history.damage import Loss, aside_path, change_marks, damage_of, delete
 from peercron.node.history.forks import Author, Fork, fork_of
 from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question
 from peercron.node.history.limits import (
@@ -215,6 +215,10 @@ class History:
     def loss(self) -> Loss | None:
         """Return when and why the file was last lost. None: it never was."""
         return self._file.loss if self._file is not None else None
+
+    def file_marks(self) -> object:
+        """Return a value that differs after each change of the file, also by another program. This does not open it."""
+        return self._file and change_marks(self._file.path)
 
     async def ask(self, question: Question[Answer]) -> Answer:
         """Call a function that reads from the file, and return its result.

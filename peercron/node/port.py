@@ -46,6 +46,10 @@ class HistoryPort(Protocol):
         """Whether some ended runs are still waiting to be written to the history file."""
         ...
 
+    def file_marks(self) -> object:
+        """Return a value that differs after each change of the history file."""
+        ...
+
     async def flush(self) -> bool:
         """Wait a moment until the file has the rows of all applied commands. Returns whether it has."""
         ...

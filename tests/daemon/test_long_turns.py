@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import selectors
 import threading
 import time
 
@@ -105,6 +106,39 @@ async def test_short_turns_are_not_logged_and_frequent_long_ones_share_a_line(ca
 )
 def test_the_largest_part_of_a_turn_says_how_it_was_spent(cpu_s, queued_s, spent):
     assert Times(1.0, cpu_s, queued_s).spent == spent
+
+
+def test_a_resting_node_needs_no_timer_to_log_a_long_turn_or_a_late_wake_up(caplog, monkeypatch):
+    caplog.set_level(logging.INFO, long_turns.__name__)
+    monkeypatch.setattr(long_turns, "LOG_EVERY_S", 0)
+    clock, late_s = ManualClock(), [0.0]
+
+    def sleep(_selector, timeout):
+        clock.advance(timeout + (late_s.pop() if timeout and late_s else 0))
+        return []
+
+    monkeypatch.setattr(selectors.DefaultSelector, "select", sleep)
+    monkeypatch.setattr(long_turns.WatchedLoop, "time", lambda _: clock.monotonic())
+
+    async def main():
+        watch = LongTurnLog({}, clock)
+        watch.rests = lambda: True
+        watch.start()
+        await asyncio.sleep(60)
+        assert watch._timer is None
+        assert not logged(caplog)
+        clock.advance(0.5)
+        await asyncio.sleep(60)
+        late_s.append(2)
+        await asyncio.sleep(60)
+        watch.rests = lambda: False
+        await asyncio.sleep(1)
+        assert watch._timer is not None
+        watch.stop()
+        return 0
+
+    long_turns.run_watched(main())
+    assert [line["took_ms"] for line in logged(caplog)] == [500, 2_000]
 
 
 def test_each_route_has_a_name():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -49,6 +50,15 @@ def inodes(path: Path) -> tuple[int | None, ...]:
     SQLite goes on writing to a file that was deleted or moved. Only the inodes show it.
     """
     return tuple([_inode(file) for file in _files(path)])
+
+
+def change_marks(path: Path) -> object:
+    """Return a value that differs after a file of the database was written, deleted or replaced. Opens no file."""
+    with suppress(OSError):
+        database, log, shared = (file.stat() for file in _files(path))
+        # Each reader may write to the shared memory, so only its inode counts.
+        return shared.st_ino, [(each.st_ino, each.st_size, each.st_mtime_ns) for each in (database, log)]
+    return object()
 
 
 def _inode(path: Path) -> int | None:

@@ -31,6 +31,7 @@ from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.json_view import job_view
 from peercron.node.slice_mode.reporter import SliceReporter
 from peercron.node.state_machine import StateMachine
+from peercron.system import periodic
 
 log = logging.getLogger(__name__)
 
@@ -320,7 +321,7 @@ class SliceRunner:
         if (due_ms is not None or self._problem) and not self.stopping:
             wait_s = SLEEP_S_MAX if due_ms is None or self._problem else (due_ms - now_ms) / 1000
             sleep_s = min(max(0.0, wait_s, self._settled_s - self._clock.monotonic()), SLEEP_S_MAX)
-            self._timer = asyncio.get_running_loop().call_later(sleep_s, self._run_due)
+            self._timer = periodic.call_within(sleep_s, self._run_due)
 
     def _start_due(self, now_ms: int) -> None:
         if not self._problem and (self._due.next_ms() or INSTANT_NEVER) > now_ms:

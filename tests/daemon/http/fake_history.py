@@ -9,6 +9,7 @@ from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
 from peercron.core.queries.runs.history_rows import known_rows
+from peercron.node.history.damage import change_marks
 from peercron.node.history.history_file import Answer, HistoryFile, Question, Retention
 from tests.open_resources import AFTER_TEST
 
@@ -25,6 +26,9 @@ class FakeHistory:
 
     is_behind, gaps, audit_gaps, loss = False, (), (), None
     copy_problem = ""
+
+    def file_marks(self) -> object:
+        return change_marks(self.file.path)
 
     async def flush(self) -> bool:
         return True
