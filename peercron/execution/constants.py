@@ -179,6 +179,8 @@ PING_S = 1.0
 PINGS_UNANSWERED_MAX = 30
 #: Maximum time that a guardian may take to start.
 GUARDIAN_START_S = 15.0
+#: How long a halted node without a guardian waits for one that keeps its results.
+KEEPER_START_S = 4.0
 #: Maximum time that the guardian of an earlier start may take to answer the node's connection.
 ADOPTION_S = 5.0
 #: Pause before a dead guardian is replaced. It doubles up to the maximum, and is reset after a minute without a death.

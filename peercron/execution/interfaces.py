@@ -44,6 +44,8 @@ class ExecutionConfig:
     attached: AttachedProcesses | None = None
     #: The log that gets each line of each attempt. None: the lines stay in the outputs.
     job_log: JobLog | None = None
+    #: True: no guardian starts before `Supervisor.need_guardian`, or before the first process is launched.
+    guardian_on_demand: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -233,7 +233,7 @@ class CommandAttempts:
         for attempt in self._running.values():
             if attempt.unsent is not None:
                 self._send_launch(attempt)
-        self.class_processes.refill()
+        self.class_processes.on_guardian_ready()
 
     def _on_guardian_dead(self, containers_left: Mapping[str, str]) -> None:
         self.class_processes.on_guardian_dead()

@@ -19,6 +19,7 @@ from peercron.execution.attached.failures import FailureReports
 from peercron.execution.constants import (
     ENDED_REMEMBERED_MAX,
     HALTED_CALLS_WAIT_S,
+    KEEPER_START_S,
     LEAST_LOST_AFTER_S,
     UNWRITTEN_KEPT_MAX,
 )
@@ -132,6 +133,15 @@ class Supervisor:
     def guardian_pid(self) -> int | None:
         """Pid of the guardian. None: no guardian runs now."""
         return self._commands.guardian.guardian_pid
+
+    @property
+    def wants_guardian(self) -> bool:
+        """False: nothing has needed a guardian so far; see `ExecutionConfig.guardian_on_demand`."""
+        return self._commands.guardian.is_wanted
+
+    def need_guardian(self) -> None:
+        """Start the guardian now, so that the first attempt that needs it does not wait."""
+        self._commands.guardian.want()
 
     async def start(self) -> None:
         """Adopt the extended attempts of earlier starts, wait until all others are dead, and start a new guardian.
@@ -350,6 +360,9 @@ class Supervisor:
         await self._calls.close()
         if self._halted_s is not None:
             await asyncio.sleep(0)  # `_handle_result` has scheduled the last reports
+            if self._results:
+                self.need_guardian()
+                await self._commands.guardian.wait_for_start(KEEPER_START_S)
             for kept in self._results.values():
                 self._commands.keep(*kept)
         await self._commands.detach(grace_s, self._wait_until)

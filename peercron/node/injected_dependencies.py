@@ -168,6 +168,7 @@ class NodeDependencies:
             proxy=settings.proxy,
             attached=self._attached,
             job_log=JOB_LOG.log,
+            guardian_on_demand=self._attached is not None,
         )
         return Supervisor(guardian_unit.checked(config), self.clock, on_started, on_finished)
 

@@ -28,6 +28,7 @@ from peercron.node.data_dir import DataDir, Identity, is_of_copy
 from peercron.node.lease_length import LeaseLength
 from peercron.node.proposals import Proposals
 from peercron.node.state_machine import StateMachine
+from peercron.system import periodic
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.timeouts import Timers
 
@@ -114,12 +115,13 @@ class NodeSessions:
         # Data about this node's own session.
         self.lease = SessionLease()
         self._length = LeaseLength(timers, growth_max_ms)
-        #: True: the last lease that the owner got has no end.
+        #: True: the last lease that the owner got has no end, because this node is the only member.
         self._is_endless = False
         #: When this process last saw a session open, and a change of the leader, in monotonic seconds.
         self._opened_s, self._leader_changed_s = math.inf, -math.inf
         self._leader: str | None = None
-        self._new_leader = asyncio.Event()
+        #: Set when a renewal cannot wait: the leader is new, or the lease has got an end.
+        self._must_renew = asyncio.Event()
         #: False: the current leader has not confirmed a renewal yet, so the next renewal follows soon.
         self._confirmed = False
         #: A session number, and when this session was first requested. Any of the repeated requests may have opened the
@@ -164,6 +166,11 @@ class NodeSessions:
         return member is not None and member.open and member.session == self.identity.session
 
     @property
+    def is_endless(self) -> bool:
+        """Whether this node has an open session that needs no renewal, because it is the only member."""
+        return self._is_endless
+
+    @property
     def awaits_grown_lease(self) -> bool:
         """Whether `_last_has_ended` keeps this node waiting for longer than a lease of the profile."""
         member, waits = self.member, self._must_wait_for_last and self._has_caught_up
@@ -180,7 +187,10 @@ class NodeSessions:
             self._report_changes()
             if self._marks:
                 self._tasks.start(self.mark_stopping())
-            self._new_leader.clear()
+            self._must_renew.clear()
+            if self._is_endless and self._confirmed and not self._marks:
+                await periodic.pause(periodic.TICK_S, unless=self._must_renew.wait)
+                continue
             self._renew()
             # A new leader ignores renewals until it has committed an entry, so send the first renewals in quick
             # succession.
@@ -190,7 +200,7 @@ class NodeSessions:
             pause_ms = min(self._timers.renew_ms, math.inf if self._confirmed and not is_late else hasty_ms)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause_ms / 1000):
-                    await self._new_leader.wait()
+                    await self._must_renew.wait()
 
     def after_turn(self) -> None:
         """Renew this node's session if the leader is new. While this node leads, expire the sessions of silent nodes.
@@ -199,13 +209,13 @@ class NodeSessions:
         Until the node has a lease again, it cannot start runs, except in mode slice.
 
         Called after each turn of the consensus loop. Heartbeats cause turns often enough that the expiry needs no timer
-        of its own.
+        of its own. An only member pauses them only while no worker and no attempt can expire.
         """
         leader = self._driver.replica.kernel.leader
         if leader != self._leader:
             self._leader, self._confirmed = leader, leader is None
             self._leader_changed_s = self._clock.monotonic()
-            self._new_leader.set()
+            self._must_renew.set()
         if self._machine.state.level != self._level:
             # This cannot wait for the next renewal: without the settings, new attempts get no `lost_after`.
             self._level = self._machine.state.level
@@ -469,11 +479,25 @@ class NodeSessions:
             self._length.see(self.member.info, now_s)
 
     def _extend_lease(self) -> None:
-        self._is_endless = self._needs_no_lease()
+        was_endless, self._is_endless = self._is_endless, self._needs_no_lease()
+        if was_endless and not self._is_endless:
+            self._end_endless_lease()
         sent_s = math.inf if self._is_endless else self.lease.sent_s
         growth = self._length.usable_ms(self.lease.sent_s) / self._timers.lease_ms
         stop_s, kill_s = growth * self._timers.stop_ms / 1000, growth * self._timers.kill_ms / 1000
         self._owner.lease_extended(sent_s + stop_s, sent_s + kill_s)
+
+    def _end_endless_lease(self) -> None:
+        """Let the lease begin now. An only member sends no renewals, so the last one may be of any age.
+
+        That is as safe as a confirmed renewal. No other member can lead before this one has voted for it, and this
+        one, as the leader, counts from now too.
+        """
+        self._must_renew.set()
+        if self.is_open and self.leader_sessions is not None:
+            now_s = self._clock.monotonic()
+            self.leader_sessions.heard((self._member_id, self.identity.session), now_s)
+            self.lease.sent_s = now_s
 
     def _needs_no_lease(self) -> bool:
         """Return whether only this node could end its session: it is the only member, also by its newest entries."""

@@ -25,7 +25,7 @@ from peercron.errors import DataDirError, ProposalError, TooOld
 from peercron.execution.interfaces import AttemptResult
 from peercron.execution.reconciler.process_count import keep_count_reported
 from peercron.execution.reconciler.reconciler import Reconciler
-from peercron.execution.supervisor import application_of, failure_reports_of
+from peercron.execution.supervisor import Supervisor, application_of, failure_reports_of
 from peercron.formats.api.credentials import run_credential
 from peercron.node import leader_requests, module_import_problems, planning, state_comparison
 from peercron.node.change_waiters import StateWaiters
@@ -36,6 +36,7 @@ from peercron.node.data_dir import Identity, retirement_notes
 from peercron.node.early_snapshots import EarlySnapshots
 from peercron.node.first_token import first_token
 from peercron.node.gradual_release import release_gradually
+from peercron.node.guardian_demand import GuardianDemand
 from peercron.node.health_checks import HealthReporter
 from peercron.node.history.forks import Author
 from peercron.node.history_writer import History
@@ -66,6 +67,7 @@ from peercron.node.unapplied_tokens import AccessTokens
 from peercron.node.unstarted_steps import UnstartedSteps
 from peercron.node.workers import heartbeats
 from peercron.node.workers.server import WorkerServer
+from peercron.system import periodic
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import Settings
 from peercron.system.host.full_disk_errors import is_no_room
@@ -177,6 +179,7 @@ class Node:
         self._snapshots = EarlySnapshots(self.machine, self.driver, self.history, self._data_dir, dependencies.disk_use)
         self._build_leader_duties()
         self._tasks = Tasks()
+        self._guardian_demand: GuardianDemand | None = None
 
     def _build_leader_duties(self) -> None:
         timers = self.settings.timers
@@ -327,6 +330,8 @@ class Node:
         if application and application.processes.is_closed:
             self.planner.is_held = self._reconciler.stopping = self.slices.stopping = True  # it only stores calls
         await self.supervisor.start()
+        if application and isinstance(self.supervisor, Supervisor):
+            self._guardian_demand = GuardianDemand(self.machine, self.supervisor, application, self._tasks)
         if self._is_just_recovered():
             await self.outlast_member_leases()
         self._reconciler.inherit()
@@ -341,6 +346,7 @@ class Node:
         self.membership.own.start(self._network)
         host, port = split_address(self.settings.self_address)
         await self._network.start(LOOPBACK if self.settings.lacks_address else host, port)
+        self.driver.is_idle = self._is_idle
         self.driver.start(self._network)
         self.history.start()
         self.driver.hold_snapshots_for(self.history.sync)
@@ -540,6 +546,8 @@ class Node:
             self._drain.settle()
         self.workers.after_turn()
         self._start_statistics()
+        if self._guardian_demand is not None:
+            self._guardian_demand.after_turn()
         self._reconciler.after_turn(self.sessions.identity.session)
         self.slices.stopping = self.slices.stopping or bool(self.membership.own.expelled)
         self.slices.after_turn()
@@ -650,6 +658,11 @@ class Node:
         """Return this node's copy of the replicated state. Do not keep the object: a restored snapshot replaces it."""
         return self.machine.state
 
+    def _is_idle(self) -> bool:
+        """Return whether one turn at each tick is enough. The times of sessions and attempts are counted in turns."""
+        state = self.machine.state
+        return self.sessions.is_endless and not state.workers and not any(state.live_attempts.values())
+
     def _session_reported(self, session: int) -> None:
         self.sessions.session_reported(session)
 
@@ -693,7 +706,8 @@ class Node:
             return self.sessions.identity.session if can_report else 0
 
         if application := application_of(self.supervisor):
-            await keep_count_reported(application.processes, self.member_id, open_session, self.proposals.submit)
+            processes, submit = application.processes, self.proposals.submit
+            await keep_count_reported(processes, self.member_id, open_session, submit, lambda: self.sessions.is_endless)
 
     async def _run_periodic_checks(self) -> None:
         checks = (
@@ -711,7 +725,7 @@ class Node:
             self._snapshots.check,
         )
         while True:
-            await asyncio.sleep(SEND_EVERY_S)
+            await periodic.pause(SEND_EVERY_S)
             for check in checks:
                 try:
                     check()

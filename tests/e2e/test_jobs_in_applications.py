@@ -91,6 +91,22 @@ def shop(tmp_path):
         yield found
 
 
+def test_a_lone_node_has_no_guardian_until_a_job_needs_one(shop):
+    def has_guardian() -> bool:
+        return any("guardian-of-" in Path(f"/proc/{pid}/cmdline").read_text() for pid in children())
+
+    def children() -> list[str]:
+        files = Path(f"/proc/{shop.nodes()[0]}/task").glob("*/children")
+        return [pid for file in files for pid in file.read_text().split()]
+
+    shop.deploy("@peercron.job()\ndef inside(): pass\nJOBS = [inside]")
+    assert shop.ended(shop.run("inside"))["state"] == "succeeded"
+    assert not has_guardian()
+    shop.post("/v1/jobs", {"name": "outside", "shell": "true"})
+    until(has_guardian, "the guardian")
+    assert shop.ended(shop.run("outside"))["state"] == "succeeded"
+
+
 NEW_USER = """
 import asyncio, sqlite3, peercron
 

@@ -119,6 +119,44 @@ async def test_the_lease_of_the_only_member_gets_an_end_as_soon_as_its_log_has_a
         assert [kill_at_s == float("inf") for _, kill_at_s in stage.leases] == [True, False]
 
 
+async def test_the_only_member_does_not_renew_and_its_lease_begins_anew_with_a_second_one() -> None:
+    clock = ManualClock()
+    stage = Stage("b", "a", clock)
+    replica, own = stage.driver.replica, Seat("b", "b", "b:7400")
+    stage.sessions._machine.state.seats, replica.configuration = {"b": own}, Configuration((own,))
+    stage.sessions.lead()
+    stage.led_by("b")
+    async with running(stage):
+        await until(lambda: stage.sessions.is_endless)
+        await until_idle()
+        renewals = len(stage.driver.urgent)
+        clock.advance(86_400)
+        await until_idle()
+        assert len(stage.driver.urgent) == renewals
+        replica.configuration = Configuration((own, Seat("c", "c", "c:7400", Role.LEARNER)))
+        stage.sessions._extend_lease()
+        assert stage.leases[-1] == (86_400 + TIMERS.stop_ms / 1000, 86_400 + TIMERS.kill_ms / 1000)
+        assert stage.sessions.leader_sessions.silence_s(("b", 1), 86_400) == 0, "the leader must not count from earlier"
+        await until_idle()
+        assert len(stage.driver.urgent) == renewals + 1
+        assert stage.sessions._length.wanted_ms == TIMERS.lease_ms
+
+
+async def test_an_endless_lease_is_not_prolonged_when_its_session_has_ended() -> None:
+    clock = ManualClock()
+    stage = Stage("b", "a", clock)
+    state, own = stage.sessions._machine.state, Seat("b", "b", "b:7400")
+    state.seats, stage.driver.replica.configuration = {"b": own}, Configuration((own,))
+    stage.sessions.lead()
+    stage.led_by("b")
+    async with running(stage):
+        await until(lambda: stage.sessions.is_endless)
+    clock.advance(86_400)
+    state.members["b"] = Member(state.members["b"].info, 1, open=False, opened_ms=0)
+    stage.sessions.after_turn()
+    assert stage.leases[-1][1] < 86_400
+
+
 async def sent_in_some_turns(stage: Stage, leader: str = "a") -> int:
     """Return how many renewals the node sends to the leader while the event loop makes 20 turns."""
     before = len(stage.sent_to(leader))

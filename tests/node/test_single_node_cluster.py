@@ -46,6 +46,29 @@ def test_a_caller_that_waits_for_a_change_continues_at_once(resource: tuple[str,
     assert 2.0 <= quiet.cluster.time.now_s - before_s < 3.0
 
 
+def test_an_idle_node_has_no_heartbeats_and_starts_a_slot_at_its_instant() -> None:
+    quiet = QuietCluster(members=1, profile="lan")
+    driver = quiet.leader.node.driver
+    before = driver.turns
+    quiet.run(60)
+    assert driver.turns - before <= 2 * 60
+    quiet.put_job()
+    quiet.run(0.5 + 5)
+    runs = quiet.api(quiet.leader).state.runs.values()
+    assert len(quiet.slots()) >= 5
+    assert all(run.attempts[0].assigned_ms - run.slot_ms < 20 for run in runs)
+
+
+def test_the_node_does_not_rest_while_it_has_an_attempt_or_a_worker() -> None:
+    quiet = QuietCluster(members=1)
+    driver, state = quiet.leader.node.driver, quiet.api(quiet.leader).state
+    assert driver.rests
+    for table in (state.live_attempts, state.workers):
+        table["any"] = {("run", 1): None}
+        assert not driver.rests
+        del table["any"]
+
+
 def test_a_leader_whose_disk_is_full_plans_nothing_more() -> None:
     quiet = QuietCluster(members=1)
     quiet.put_job()

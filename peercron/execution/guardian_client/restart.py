@@ -49,7 +49,7 @@ class GuardianRestarter:
         on_message: gets each message from any guardian about an attempt or a class process.
         on_dead: is called when the current guardian and all processes of its attempts are dead. It gets the result of
             `remove_left_containers`.
-        on_ready: is called when the replacement of a dead guardian is ready.
+        on_ready: is called when a guardian is ready that `start` has not waited for.
         is_needed: returns whether any attempt is running. The guardian is pinged only while this is true.
     """
 
@@ -70,6 +70,10 @@ class GuardianRestarter:
         self._on_dead = on_dead
         self._on_ready = on_ready
         self._is_needed = is_needed
+        #: False: nothing has needed a guardian so far, so none runs.
+        self.is_wanted = not config.guardian_on_demand
+        #: True: `start` has left the first guardian to `want`.
+        self._is_put_off = False
         self._node_lock = -1
         self._guardian: GuardianProcess | None = None
         self._replacing: asyncio.Task[None] | None = None
@@ -85,7 +89,7 @@ class GuardianRestarter:
         return self._guardian.pid if self._guardian else None
 
     async def start(self) -> None:
-        """Wait until each attempt of an earlier guardian is adopted or dead, then start a new guardian.
+        """Wait until each attempt of an earlier guardian is adopted or dead, then start a new one if it is wanted.
 
         Raises DataDirError or GuardianNotStarted, or an OSError if the disk is full.
         """
@@ -94,7 +98,10 @@ class GuardianRestarter:
             await self._old.adopt()
             self._folder = await asyncio.to_thread(free_folder, self._data_dir, self._old.folders)
             await asyncio.to_thread(self._prepare_spare_folder)
-            await self._start_guardian()
+            if self.is_wanted:
+                await self._start_guardian()
+            else:
+                self._is_put_off = True
         except BaseException as error:
             self._old.detach()
             os.close(self._node_lock)
@@ -107,6 +114,17 @@ class GuardianRestarter:
             reason = "no answer in time" if isinstance(error, TimeoutError) else error.strerror or error
             raise GuardianNotStarted(f"cannot start the guardian of the jobs: {reason}") from error
 
+    def want(self) -> None:
+        """Start the first guardian in the background, if `start` has put it off."""
+        self.is_wanted = True
+        if self._is_put_off:
+            self._is_put_off, self._replacing = False, start_task(self._start_next())
+
+    async def wait_for_start(self, timeout_s: float) -> None:
+        """Wait for a guardian that is starting, but for at most `timeout_s`."""
+        if self._replacing is not None:
+            await asyncio.wait([self._replacing], timeout=timeout_s)
+
     def send(self, message: dict[str, Any]) -> bool:
         """Send a message to the guardian. Returns False, and drops the message, if no guardian is running.
 
@@ -115,6 +133,8 @@ class GuardianRestarter:
         if self._old.send(message):
             return True
         if self._guardian is None:
+            if "launch" in message:
+                self.want()
             return False
         self._guardian.send(message)
         self._schedule_ping()
@@ -203,6 +223,9 @@ class GuardianRestarter:
         await self._retry(self._clean_up)
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._closing.wait(), pause_s)
+        await self._start_next()
+
+    async def _start_next(self) -> None:
         await self._retry(self._start_guardian)
         if self._guardian is not None:
             self._on_ready()
@@ -224,7 +247,7 @@ class GuardianRestarter:
             try:
                 await step()
             except (OSError, TimeoutError, DataDirError):
-                log.exception("cannot replace the guardian: trying again")
+                log.exception("cannot start a new guardian: trying again")
             else:
                 return
             with contextlib.suppress(TimeoutError):
