@@ -297,6 +297,7 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
     gc_tuning = GcTuning()
     gc_tuning.start()
     long_turns = LongTurnLog(services.route_names)
+    long_turns.rests = lambda: node.driver.rests
     long_turns.start()
     node.driver.on_activity = long_turns.beat
     free_memory_last()

@@ -86,5 +86,5 @@ def node(**flags: Any) -> int:
         import_module("peercron.daemon.node_imports").import_node()
     run_node = import_module("peercron.daemon.run").run_node
     wait_for_parent(os.environ)
-    code: int = import_module("asyncio").run(run_node(settings, read))
+    code: int = import_module("peercron.daemon.long_turns").run_watched(run_node(settings, read))
     return code

@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 
 #: How often this node checks whether it knows of a gap.
 LOOK_EVERY_S: Final = 1.0
-#: After this many checks it reads its file in any case, and so finds a file that was deleted.
+#: After this many checks it reads its file if that has changed, and so finds a file that was deleted or damaged.
 READ_LOOKS: Final = 5
 #: If a check cannot fill all gaps, for example because a node did not answer, the next check is skipped. The number of
 #: skipped checks is doubled after each further failure, up to this maximum. While a member is drained it is READ_LOOKS,
@@ -95,6 +95,8 @@ class HistoryCopier:
         self._rests, self._next_rests = 0, 1
         #: The number of the checks so far, and that of the check which asks for final gaps again.
         self._looks = self._final_look = 0
+        #: The marks of the file before the last check that has read it and left nothing to do.
+        self._read_marks: object = None
         #: The members, the generation and the feature level as of the last check.
         self._roster: tuple[list[tuple[str, int, bool, bool]], int, int] = [], 0, 0
         #: (table, member, range, its rows) of each finished copy from another node's gap.
@@ -121,8 +123,10 @@ class HistoryCopier:
         if self._is_merged and not has_gap and self._looks % READ_LOOKS:
             return
         again, is_urgent = self._looks >= self._final_look, any(id_ in state.drained for id_ in state.members)
-        if await self.fill_gaps(final_too=again) and self._is_merged:
-            self._next_rests = 1
+        marks, read_marks, self._read_marks = history.file_marks(), self._read_marks, None
+        is_settled = self._is_merged and not has_gap and not again and marks == read_marks
+        if is_settled or (await self.fill_gaps(final_too=again) and self._is_merged):
+            self._next_rests, self._read_marks = 1, marks
             if again:
                 self._final_look = self._looks + (READ_LOOKS if is_urgent else FINAL_LOOKS)
         else:

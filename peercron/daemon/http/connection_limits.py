@@ -20,6 +20,7 @@ from aiohttp import web
 from aiohttp.http_exceptions import LineTooLong
 
 from peercron.core.limits import WORKERS_MAX
+from peercron.system import periodic
 from peercron.system.background_tasks import start_task
 from peercron.system.host.open_files_limit import soft_limit
 
@@ -171,7 +172,7 @@ class Connections:
 
     async def _sweep(self) -> None:
         while True:
-            await asyncio.sleep(SWEEP_S)
+            await periodic.pause(SWEEP_S)
             self._close([connection for connection in self.open if connection.is_overdue])
 
     def _close(self, connections: list[Connection]) -> None:

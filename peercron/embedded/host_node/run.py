@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from peercron.client.launcher import node_for_calls
 from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, read_record, write_record
+from peercron.daemon.long_turns import run_watched
 from peercron.daemon.node_imports import import_node, is_lone
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node import placement
@@ -51,7 +52,7 @@ def run(folder: Path, lock: int, listener: int, spec: NodeSpec, read_options: Re
     for descriptor in (lock, listener):
         os.set_inheritable(descriptor, False)
     try:
-        code = asyncio.run(_run(folder, socket.socket(fileno=listener), spec, read_options))
+        code = run_watched(_run(folder, socket.socket(fileno=listener), spec, read_options))
     except (ConfigError, OSError) as error:
         sys.stderr.write(f"peercron: {error}\n")
         return USAGE if isinstance(error, ConfigError) else FAILED

@@ -96,6 +96,27 @@ async def test_a_gap_becomes_final_if_the_cluster_has_only_one_node(start_site: 
     assert await gaps_of(alone) == [Gap(0, END, final=True)]
 
 
+async def test_an_idle_node_reads_its_file_again_only_after_a_change(start_site: StartSite, monkeypatch) -> None:
+    alone = await start_site("n1")
+    await gaps_of(alone)
+    history, looker, reads = alone.node.history, copier(alone), []
+    ask = history.ask
+    monkeypatch.setattr(history, "ask", lambda question: reads.append(1) or ask(question))
+
+    async def reads_in_some_looks() -> int:
+        reads.clear()
+        for _ in range(2 * history_copier.READ_LOOKS):
+            await looker.look()
+        return len(reads)
+
+    await reads_in_some_looks()
+    assert await reads_in_some_looks() == 0
+    history.file.add([row(MONDAY)])
+    assert await reads_in_some_looks() == 1
+    history.file.path.unlink()
+    assert await reads_in_some_looks() > 0
+
+
 async def test_nothing_is_copied_from_a_node_with_the_same_gap(start_site: StartSite) -> None:
     """All nodes have the same gap after an upgrade from a release without a history."""
     one, other = await start_site("n1"), await start_site("n2")
