@@ -8,6 +8,8 @@ from typing import Final, NamedTuple
 
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import Command
+from peercron.core.commands.message_queues import PutItem
+from peercron.core.commands.runs import AttemptFinished
 from peercron.core.planner.planner import Planner
 from peercron.errors import Busy, NoLeader
 from peercron.execution.attached.processes import AttachedProcesses
@@ -116,6 +118,18 @@ class PlannerLoop:
         if self._machine.state.index != self._seen_index:
             self._check()
 
+    def follow(self, command: Command) -> None:
+        """Propose what a command will make due. Call this right after it is submitted, so that one sync serves both."""
+        planner = self._planner
+        if planner is None or not isinstance(command, PutItem | AttemptFinished) or not self._may_plan():
+            return
+        try:
+            following = planner.plan_after(command, self._now_ms())
+            if following is not None and not self._propose(planner, following):
+                self._check_soon()
+        except Exception as error:  # noqa: BLE001 - see `_fail`
+            self._fail(error)
+
     def review(self) -> Review:
         """Return how planning has gone. Replace a planner that has failed, and wake one whose timer was lost."""
         is_waiting = bool(self._pending or self._has_failure) and not self._has_result
@@ -154,7 +168,7 @@ class PlannerLoop:
     def _plan(self) -> None:
         """Propose the commands that are due, and set a timer for the next one."""
         planner = self._planner
-        if planner is None or self.is_held or not self._clock.is_trusted():
+        if planner is None or not self._may_plan():
             self._seen_index = -1  # so `after_turn` checks again, even if the state has not changed
             return
         self._seen_index = self._machine.state.index
@@ -170,6 +184,9 @@ class PlannerLoop:
         if due_ms is not None:
             self._check_after(min(max(0.0, (due_ms - self._now_ms()) / 1000), SLEEP_S_MAX))
 
+    def _may_plan(self) -> bool:
+        return not self.is_held and self._clock.is_trusted()
+
     def _now_ms(self) -> int:
         """Return the time of the cluster, or the time of the last applied log entry if that is later."""
         return max(self._clock.now_ms(), self._machine.state.now_ms)
@@ -178,18 +195,23 @@ class PlannerLoop:
         """Submit all due commands. Return False if some of them could not be submitted."""
         has_room = True
         for command in planner.plan(self._now_ms()):
-            if not has_room:
+            if has_room:
+                has_room = self._propose(planner, command)
+            else:
                 planner.settle(command, None)
-                continue
-            try:
-                future = self._submit(command, PLAN_TIMEOUT_S)
-            except (Busy, NoLeader):  # NoLeader: the consensus of this node has stopped
-                has_room, self._has_failure = False, True
-                planner.settle(command, None)
-                continue
-            self._pending += 1
-            future.add_done_callback(lambda f, c=command: self._settle(planner, c, f))  # type: ignore[misc]
         return has_room
+
+    def _propose(self, planner: Planner, command: Command) -> bool:
+        """Submit a planned command. Return False if it could not be submitted."""
+        try:
+            future = self._submit(command, PLAN_TIMEOUT_S)
+        except (Busy, NoLeader):  # NoLeader: the consensus of this node has stopped
+            self._has_failure = True
+            planner.settle(command, None)
+            return False
+        self._pending += 1
+        future.add_done_callback(lambda done: self._settle(planner, command, done))
+        return True
 
     def _settle(self, planner: Planner, command: Command, future: asyncio.Future[Verdict]) -> None:
         failed = future.cancelled() or future.exception() is not None
@@ -206,6 +228,9 @@ class PlannerLoop:
         except Exception as error:  # noqa: BLE001 - see `_fail`
             self._fail(error)
             return
+        self._check_soon()
+
+    def _check_soon(self) -> None:
         if not self._checks_next:
             # One log entry can bring the results of many commands. A single check after all of them is enough.
             self._cancel_timer()

@@ -29,6 +29,8 @@ class Proposals:
         self._proposer, self._driver, self._clock = proposer, driver, clock
         self._timer: asyncio.TimerHandle | None = None
         self._counters = driver.counters
+        #: Called with each command right after it is submitted. Its own proposals follow that command in the log.
+        self.on_submit: Callable[[Command], None] = lambda _: None
 
     def __len__(self) -> int:
         return len(self._proposer)
@@ -87,6 +89,7 @@ class Proposals:
         if self._timer is None:
             self._start_timer()
         self._driver.schedule_turn()
+        self.on_submit(command)
         return future
 
     def _count(self, begun_s: float, future: asyncio.Future[Verdict]) -> None:

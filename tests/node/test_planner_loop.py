@@ -15,7 +15,9 @@ from peercron.core.command_result import Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import Fire
 from peercron.core.commands.members import DrainMember
+from peercron.core.commands.message_queues import PutItem, TakeItem
 from peercron.core.commands.runs import PlaceRun, RunJob
+from peercron.core.model.policies import Concurrency
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
@@ -250,4 +252,24 @@ async def test_a_slot_waits_for_a_process_of_the_application_and_starts_as_soon_
     process.declaration = cast("Declaration", {"loaded_s": 0.0})
     processes.add(process)
     assert len(stage.fire().slots) == 3
+    stage.loop.stop()
+
+
+@pytest.mark.parametrize("obstacle", ["", "not leading", "held", "wrong clock", "full log"])
+async def test_a_take_follows_a_put_only_while_this_node_may_plan(obstacle: str, monkeypatch) -> None:
+    stage = Stage()
+    job = put(stage.machine.state, trigger=ManualTrigger(), queue="default/q", concurrency=Concurrency(1))
+    stage.turn()
+    await stage.decide()
+    if obstacle == "not leading":
+        stage.loop.stop()
+    with monkeypatch.context() as patch:
+        patch.setattr(stage.loop, "is_held", obstacle == "held")
+        patch.setattr(ClusterClock, "is_trusted", lambda _: obstacle != "wrong clock")
+        patch.setattr(stage, "room", 0 if obstacle == "full log" else 99)
+        stage.loop.follow(command := PutItem("default", "q", b"1"))
+    assert stage.proposed == ([] if obstacle else [TakeItem(job.uid)])
+    done(stage.machine.state, command)
+    stage.turn()
+    assert stage.proposed == [TakeItem(job.uid)], "the item is taken, and only once"
     stage.loop.stop()

@@ -17,8 +17,8 @@ from peercron.core.commands import Command
 from peercron.core.commands.cluster_pause import ResumeCluster
 from peercron.core.commands.jobs import Fire, ResumeJob
 from peercron.core.commands.locks import GrantLock
-from peercron.core.commands.message_queues import TakeItem
-from peercron.core.commands.runs import PairEnds, PlaceRun, ReviewBackfill
+from peercron.core.commands.message_queues import PutItem, TakeItem
+from peercron.core.commands.runs import AttemptFinished, PairEnds, PlaceRun, ReviewBackfill
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import AbandonRestore
 from peercron.core.limits import (
@@ -224,6 +224,15 @@ class Planner:
         deletions = self._one_offs.plan(self._now_ms, self._room())
         places, fires = self._placements(), self._fires()
         return [*reviews, *ends, *grants, *takes, *pairs, *deletions, *places, *fires, *absent, *restores]
+
+    def plan_after(self, command: PutItem | AttemptFinished, now_ms: int) -> TakeItem | None:
+        """Return a command to propose right behind one that is not applied yet, so that both share a log entry.
+
+        It passes nothing that `plan` has to propose. Give its result to `settle`.
+        """
+        due_ms = self.next_due_ms()
+        is_next = self._room() and (due_ms is None or due_ms > max(now_ms, self._state.now_ms))
+        return self._queues.take_after(command) if is_next else None
 
     def observe(self) -> None:
         """Examine the jobs, runs, locks and queues that have changed since the last call. `plan` calls this."""

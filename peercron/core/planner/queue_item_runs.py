@@ -6,8 +6,11 @@ from collections.abc import Iterable
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
-from peercron.core.commands.message_queues import TakeItem
+from peercron.core.commands.message_queues import PutItem, TakeItem
+from peercron.core.commands.runs import AttemptFinished
 from peercron.core.limits import TAKEN_PER_JOB_MAX, TAKEN_PER_PLAN_MAX
+from peercron.core.model.jobs import Job
+from peercron.core.model.runs import AttemptState
 from peercron.core.placement.modes.queue import free_capacity, next_priority
 from peercron.core.planner.constants import AT_ONCE, REST_MS, SESSION_REST_MS
 from peercron.core.queries.pools.capacity import pool_room
@@ -73,6 +76,32 @@ class QueuePlanner:
             takes.sort(key=lambda take: -next_priority(self._state, self._state.jobs[take.job_uid]))
         return takes
 
+    def take_after(self, command: PutItem | AttemptFinished) -> TakeItem | None:
+        """Return the TakeItem that `plan` would return once this command is applied. Pass its result to `settle`.
+
+        The result is a guess, and `apply` refuses a wrong one. But `apply` does not know whose turn it is. So a job
+        waits for `plan` if it shares its queue, a pool, a lock or workers with others.
+        """
+        state = self._state
+        if isinstance(command, PutItem):
+            queue, is_ready = f"{command.namespace}/{command.name}", not command.delay_ms and command.at_ms is None
+            job = self._only_consumer(queue) if is_ready else None
+            pending = self._pending.get(job.uid, 0) if job else 0
+            # Items that wait already show that the job has no capacity, which is costly to count.
+            is_due = job is not None and queue_index(state, queue).ready <= pending < free_capacity(state, job)
+        else:
+            run = state.runs.get(command.run_id)
+            frees_place = run is not None and run.delivery and command.outcome is AttemptState.SUCCEEDED
+            queue = self._queue_of.get(run.job_uid, "") if run is not None and frees_place else ""
+            job = self._only_consumer(queue)
+            pending = self._pending.get(job.uid, 0) if job else 0
+            is_due = job is not None and pending < queue_index(state, queue).ready
+        if job is None or not is_due or pending >= TAKEN_PER_JOB_MAX:
+            return None
+        self._due.drop(job.uid)
+        self._pending[job.uid] = pending + 1
+        return TakeItem(job.uid)
+
     def settle(self, command: TakeItem, verdict: Verdict | None, now_ms: int) -> None:
         """Process the result of a command from `plan`.
 
@@ -95,6 +124,15 @@ class QueuePlanner:
     def __len__(self) -> int:
         """Return the number of proposed commands whose result is not known yet."""
         return sum(self._pending.values())
+
+    def _only_consumer(self, queue: str) -> Job | None:
+        """Return the job that takes the queue's items, if only its own concurrency decides when it may."""
+        uids = self._jobs.get(queue, ())
+        job = self._state.jobs.get(next(iter(uids))) if len(uids) == 1 else None
+        if job is None or job.paused:
+            return None
+        definition = job.definition
+        return None if definition.pool or definition.lock or definition.lock_per or definition.workers else job
 
     def _move(self, uid: str, known: str, wanted: str) -> None:
         if known:

@@ -12,12 +12,16 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.commands.message_queues import PutItem, TakeItem
-from peercron.core.limits import TAKEN_PER_JOB_MAX, TAKEN_PER_PLAN_MAX
+from peercron.core.commands.runs import AttemptFinished
+from peercron.core.limits import PLANS_IN_FLIGHT_MAX, TAKEN_PER_JOB_MAX, TAKEN_PER_PLAN_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Concurrency
+from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.constants import REST_MS
+from peercron.core.planner.planner import Planner
 from peercron.core.planner.queue_item_runs import QueuePlanner
+from peercron.core.row_copies import replace
 from tests.core.builders import NOW, cluster, done, job
 from tests.core.builders import put as put_job
 
@@ -204,3 +208,100 @@ def test_the_planner_forgets_a_queue_whose_items_no_job_takes(queue: str) -> Non
     done(state, DeleteJob("default/job"))
     planner.examine(next(iter(planner._queue_of), ""))
     assert (planner._jobs, planner._queue_of) == ({}, {})
+
+
+PUT = PutItem("default", "q", b"1")
+
+
+def end_of(state: ClusterState, outcome: AttemptState = AttemptState.SUCCEEDED) -> AttemptFinished:
+    run_id, token = next(iter(state.live_attempts["id-a"].items()))
+    return AttemptFinished(run_id, token, outcome, NOW)
+
+
+def test_a_take_follows_each_put_for_which_the_job_has_a_place() -> None:
+    state = cluster("a")
+    take = TakeItem(worker(state).uid)
+    planner = planner_of(state)
+    assert [planner.take_after(PUT) for _ in range(3)] == [take, take, None]
+    put(state, 3)
+    planner.observe()
+    assert planner.plan(NOW, 9) == [], "the takes are under way"
+    settle(planner, state, [take, take])
+    assert (len(state.runs), planner.plan(NOW, 9), len(planner)) == (2, [], 0)
+
+
+def test_a_take_follows_a_success_while_items_wait() -> None:
+    state = cluster("a")
+    take = TakeItem(worker(state).uid)
+    put(state, 3)
+    planner = planner_of(state)
+    settle(planner, state, planner.plan(NOW, 9))
+    assert planner.take_after(end_of(state, AttemptState.FAILED)) is None
+    assert planner.take_after(AttemptFinished("unknown/1", 1, AttemptState.SUCCEEDED, NOW)) is None
+    assert [planner.take_after(end_of(state)) for _ in range(2)] == [take, None], "only one item waits"
+
+
+def test_the_planner_goes_on_after_a_take_that_was_a_wrong_guess() -> None:
+    state = cluster("a")
+    take = TakeItem(worker(state).uid)
+    planner = planner_of(state)
+    assert planner.take_after(PUT) == take
+    settle(planner, state, [take])  # the put was refused
+    put(state)
+    planner.observe()
+    assert (state.runs, planner.plan(NOW, 9)) == ({}, [take])
+
+
+@pytest.mark.parametrize("more", [{"delay_ms": 1}, {"at_ms": NOW + 1}])
+def test_no_take_follows_the_put_of_a_delayed_item(more: dict[str, Any]) -> None:
+    state = cluster("a")
+    worker(state)
+    assert planner_of(state).take_after(PutItem("default", "q", b"1", **more)) is None
+
+
+@pytest.mark.parametrize("obstacle", ["paused", "second job", "pool", "lock", "lock_per", "workers"])
+@pytest.mark.parametrize("follows_end", [False, True])
+def test_a_job_that_is_paused_or_takes_turns_with_others_waits_for_the_plan(obstacle: str, follows_end: bool) -> None:
+    state = cluster("a")
+    uid = worker(state, places=1).uid
+    if follows_end:
+        put(state, 2)
+        done(state, TakeItem(uid))
+    command = end_of(state) if follows_end else PUT
+    assert planner_of(state).take_after(command) is not None
+    if obstacle == "paused":
+        state.jobs[uid] = replace(job(state), paused=True)
+    elif obstacle == "second job":
+        worker(state, "second")
+    else:
+        definition = replace(job(state).definition, **{obstacle: ("x",) if obstacle == "workers" else "x"})
+        state.jobs[uid] = replace(job(state), definition=definition)
+    assert planner_of(state).take_after(command) is None
+
+
+def catch_up(planner: Planner, state: ClusterState) -> None:
+    for command in planner.plan(NOW):
+        planner.settle(command, done(state, command))
+    assert planner.plan(NOW) == []
+
+
+def test_a_take_passes_nothing_that_is_due() -> None:
+    state = cluster("a")
+    take = TakeItem(worker(state).uid)
+    put_job(state, "each-second")
+    planner = Planner(state)
+    assert planner.plan_after(PUT, NOW) is None, "it has not seen the jobs yet"
+    catch_up(planner, state)
+    assert planner.plan_after(PUT, NOW + 1_000) is None
+    assert planner.plan_after(PUT, NOW + 999) == take
+
+
+def test_takes_that_follow_puts_stay_within_the_limits_of_a_plan() -> None:
+    state = cluster("a")
+    for n in range(10):
+        worker(state, f"job-{n}", f"q{n}", places=TAKEN_PER_JOB_MAX + 1)
+    planner = Planner(state)
+    catch_up(planner, state)
+    puts = [PutItem("default", f"q{n}", b"1") for n in range(10) for _ in range(TAKEN_PER_JOB_MAX + 1)]
+    counts = Counter(take.job_uid for each in puts if (take := planner.plan_after(each, NOW)))
+    assert (sum(counts.values()), max(counts.values())) == (PLANS_IN_FLIGHT_MAX, TAKEN_PER_JOB_MAX)
