@@ -24,7 +24,7 @@ from peercron.execution import reasons
 from peercron.execution.attached import messages
 from peercron.execution.attached.declarations import Declaration
 from peercron.execution.attached.messages import Ended, Message
-from peercron.execution.attached.records import lock_record
+from peercron.execution.attached.records import lock_record, mark_begun
 from peercron.execution.constants import REASON_CHARS_MAX
 from peercron.execution.job_classes.work import result_of
 from peercron.execution.outputs.output import Output
@@ -88,6 +88,9 @@ class _Attempt:
         if record:
             self._record = lock_record(record)
             _records.add(self._record)
+
+    def mark_begun(self) -> bool:
+        return mark_begun(self._record)
 
     def unlock(self) -> None:
         record, self._record = self._record, -1
@@ -312,7 +315,9 @@ class ApplicationJobs:
             self._end(attempt, Ended(attempt.key, "failed", f"cannot start: {error}", was_cancelled=False))
             return
         started_ms = SystemClock().wall_ms()
-        self._report(attempt, messages.Begun(attempt.key, started_ms))
+        attempt.reports.append(begun := messages.Begun(attempt.key, started_ms))
+        if not (message.reads_mark and attempt.mark_begun()):
+            self._send(begun)
         success_codes = tuple(launch.get("success_codes", ()))
         with within_attempt(variables):
             attempt.run = self._runner.start(kind, context, attempt.write, success_codes, variables["PEERCRON_RUN_ID"])

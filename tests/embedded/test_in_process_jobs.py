@@ -22,7 +22,7 @@ from peercron.embedded import in_process_jobs as application_jobs
 from peercron.embedded import job_runs
 from peercron.embedded.in_process_jobs import ApplicationJobs
 from peercron.execution import reasons
-from peercron.execution.attached import application, attempts, messages
+from peercron.execution.attached import application, attempts, messages, records
 from peercron.execution.attached.failures import last_traceback
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import ExecutionConfig
@@ -149,6 +149,46 @@ async def test_a_job_uses_the_objects_and_streams_of_the_application(host, capsy
     assert not host.spares
     host.supervisor.forget(*key)
     await until(lambda: not list((host.data_dir / "attached").iterdir()) and not application_jobs._records)
+
+
+def kinds_sent_to(host):
+    kinds = []
+    host.processes.on_message.append(lambda _, message: kinds.append(message.kind))
+    return kinds
+
+
+@pytest.mark.parametrize("cause", ["", "a rate", "many attempts", "a node of 0.6.0", "a full disk"])
+async def test_a_short_run_sends_only_its_end_unless_its_start_needs_a_message(host, monkeypatch, cause):
+    await host.attach()
+    kinds = kinds_sent_to(host)
+    if cause == "many attempts":
+        monkeypatch.setattr(attempts, "MARKED_MAX", 0)
+    elif cause == "a node of 0.6.0":
+        encode = messages.encode
+        monkeypatch.setattr(messages, "encode", lambda each: encode(each).replace(b',"reads_mark":true', b""))
+    elif cause == "a full disk":
+        monkeypatch.setattr(application_jobs, "mark_begun", lambda _: False)
+    result = await host.result(key := host.call("notes", has_rate=cause == "a rate"))
+    assert kinds == (["begun", "ended"] if cause else ["ended"])
+    assert result.started_ms == host.started[key]
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+async def test_the_node_knows_without_a_message_whether_a_killed_process_had_begun(host, monkeypatch, has_begun):
+    process = await host.attach()
+    monkeypatch.setattr(attempts, "RECORD_CHECK_S", 60)
+    received, before_ms = [], SystemClock().wall_ms()
+    process.peer.send = received.append
+    key = host.call("notes")
+    await until(lambda: received)
+    descriptor = records.lock_record(received[0].record)
+    assert not has_begun or records.mark_begun(descriptor)
+    assert list(records.held_records(host.data_dir).values()), "the next node can read the record"
+    os.close(descriptor)
+    process.disconnect()
+    result = await host.result(key)
+    assert (result.outcome, result.never_started) == (AttemptState.LOST, False)
+    assert result.started_ms >= before_ms if has_begun else result.started_ms is None
 
 
 @pytest.mark.parametrize(

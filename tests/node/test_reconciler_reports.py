@@ -323,6 +323,15 @@ async def test_ends_that_follow_shortly_after_another_are_reported_together(monk
     stage.reconciler.close()
 
 
+async def test_the_ends_of_few_attempts_do_not_wait_for_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dispatching, "ENDS_GATHERED_S", 3_600)
+    stage = Stage(2)
+    for key in tuple(stage.running):
+        stage.finish(key)
+        await until_idle()
+    assert len(stage.reports) == 2
+
+
 async def test_a_node_that_stops_without_a_leader_does_not_wait_for_ever_to_deliver_its_reports() -> None:
     stage = Stage(1)
     stage.has_leader = False

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock
+from peercron.core.limits import NODE_UNSTARTED_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
@@ -34,8 +35,10 @@ from peercron.execution.outputs.output import read_end, text_tail
 from peercron.execution.process_attempts import KNOWN_AFTER_ADOPTION, file_stem, launch_message
 from peercron.system.background_tasks import Tasks
 
-#: How often the node checks the record of an attempt whose process has no connection.
+#: How often the node checks the record of an attempt whose process has no connection, or has not begun it.
 RECORD_CHECK_S: Final = 0.05
+#: With more attempts than this, the node asks for `Begun`, because others may be waiting for the report of a start.
+MARKED_MAX: Final = NODE_UNSTARTED_MAX // 2
 #: How often the node tells a process that an attempt may go on.
 RENEW_S: Final = 1.0
 #: The attempts that a process gets within this time share one measurement of the disk.
@@ -69,6 +72,8 @@ class _Attempt:
     #: True: this node or an earlier one has sent the attempt to a process.
     was_sent: bool = False
     started_ms: int | None = None
+    #: When it was sent, if its process may mark the record instead of sending `Begun`.
+    marks_from_ms: int | None = None
     #: The end of its reason. The record has it too, because the next node does not get the whole spec.
     notes: str = ""
     #: The path of its record, and the state of the disk at its start. None: there is none.
@@ -178,7 +183,7 @@ class AttachedAttempts:
             process, record = kept
             process.send(messages.Forget(key))
             if record is not None:
-                asyncio.get_running_loop().run_in_executor(None, records.remove_record, record)
+                records.remove_record(record)
 
     def keeps_result(self, run_id: str, token: int) -> bool:
         return file_stem(run_id, token) in self._kept
@@ -233,7 +238,10 @@ class AttachedAttempts:
                 break
             left_s = self._enforce_deadlines(attempt)
             self._renew(attempt)
-            await attempt.wait(min(left_s, RENEW_S if is_connected else RECORD_CHECK_S))
+            awaits_mark = attempt.started_ms is None and attempt.marks_from_ms is not None
+            await attempt.wait(min(left_s, RENEW_S if is_connected and not awaits_mark else RECORD_CHECK_S))
+            if awaits_mark and attempt.ended is None:
+                self._read_mark(attempt)
         if attempt.ended is None:
             output = await asyncio.to_thread(read_end, self._outputs / f"{attempt.key}.log")
             self._finish(attempt, Ended(attempt.key, AttemptState.LOST, reasons.APPLICATION_ENDED, text_tail(*output)))
@@ -241,6 +249,15 @@ class AttachedAttempts:
         if attempt.process is not None:
             self._kept[attempt.key] = attempt.process, attempt.record
         self._finish(attempt, attempt.ended)
+
+    def _read_mark(self, attempt: _Attempt) -> None:
+        if attempt.record is not None and (marked_ms := records.begun_ms(attempt.record)) is not None:
+            self._note_start(attempt, max(marked_ms, attempt.marks_from_ms or 0))
+
+    def _note_start(self, attempt: _Attempt, started_ms: int) -> None:
+        if attempt.started_ms is None:
+            attempt.started_ms = started_ms
+            self._on_started(attempt.spec, started_ms)
 
     def _renew(self, attempt: _Attempt) -> None:
         """Let the attempt go on. A node that fails after each adoption, before it has a lease, must not do so."""
@@ -262,7 +279,7 @@ class AttachedAttempts:
         """Send the attempt to a process as soon as there is one. Returns False if the attempt is over here."""
         spec, task = attempt.spec, attempt.spec.task
         assert isinstance(task, ClassTask)
-        give_up_at, has_record = lease.now() + ATTACH_WAIT_S, False
+        give_up_at = lease.now() + ATTACH_WAIT_S
         while True:
             self._enforce_deadlines(attempt)
             if (moved := self.after_move(spec, task)) is not None:
@@ -278,13 +295,9 @@ class AttachedAttempts:
                     self._end(attempt, _ForcedEnd(AttemptState.LOST, reasons.NO_APPLICATION))
                 else:
                     await attempt.wait(WAIT_S_MAX)
-            elif has_record:
+            elif self._write_record(attempt, task):
                 self._send(attempt, task, self._least_busy(candidates, spec))
                 return True
-            else:  # the processes may change meanwhile, so choose afterwards
-                has_record = await self._write_record(attempt, task)
-        if has_record:
-            await self._is_dead(attempt)
         if attempt.forced_end is None:
             del self._attempts[attempt.key]
             self._on_own_process(spec, attempt.lost_after_s)
@@ -305,7 +318,8 @@ class AttachedAttempts:
         has_moved = target.partition(":")[2] == task.target.partition(":")[2] and self._processes.declares(target)
         return replace(task, target=target) if has_moved else task
 
-    async def _write_record(self, attempt: _Attempt, task: ClassTask) -> bool:
+    def _write_record(self, attempt: _Attempt, task: ClassTask) -> bool:
+        """Returns False if the attempt has ended, because its record could not be written."""
         spec = attempt.spec
         attempt.timeout_at = lease.now() + spec.timeout_ms / 1_000 if spec.timeout_ms else math.inf
         attempt.notes = _notes_on(spec, task)
@@ -319,10 +333,10 @@ class AttachedAttempts:
             "notes": attempt.notes,
         }
         try:
-            name = f"{attempt.key}.json"
-            attempt.record = await asyncio.to_thread(records.write_record_anywhere, self._data_dir, name, record)
+            attempt.record = records.write_record_anywhere(self._data_dir, f"{attempt.key}.json", record)
         except OSError as error:
             self._end(attempt, _ForcedEnd(AttemptState.LOST, error.strerror or str(error)))
+            return False
         return True
 
     def _candidates(self, target: str, *, insists: bool) -> list[AttachedProcess]:
@@ -347,14 +361,18 @@ class AttachedAttempts:
         attempt.process, attempt.was_sent, attempt.renewed_at = process, True, lease.now()
         attempt.disk_usage = self._disk_usage_of(process) if self.keeps_records else None
         launch = launch_message(attempt.key, attempt.spec, task, {"PEERCRON_CACERT": self._ca} if self._ca else {})
+        now_ms = self._clock.wall_ms()
+        reads_mark = self.keeps_records and not attempt.spec.has_rate and len(self._attempts) <= MARKED_MAX
+        attempt.marks_from_ms = now_ms if reads_mark else None
         process.send(
             messages.Run(
                 attempt.key,
                 launch=dict(launch),
-                work=work_of(attempt.spec, task, ca=self._ca, now_ms=self._clock.wall_ms()),
+                work=work_of(attempt.spec, task, ca=self._ca, now_ms=now_ms),
                 record=str(attempt.record or ""),
                 output=str(self._outputs / f"{attempt.key}.log"),
                 renews=self._stop_at < math.inf,
+                reads_mark=reads_mark,
             )
         )
 
@@ -433,12 +451,11 @@ class AttachedAttempts:
         attempt = self._attempts.get(message.key)
         if attempt is None or attempt.process is not process:
             return
+        if message.started_ms is not None:
+            self._note_start(attempt, message.started_ms)
         if isinstance(message, Ended):
             attempt.ended = message
             attempt.changed.set()
-        elif attempt.started_ms is None:
-            attempt.started_ms = message.started_ms
-            self._on_started(attempt.spec, message.started_ms)
 
 
 def _notes_on(spec: AttemptSpec, task: ClassTask) -> str:

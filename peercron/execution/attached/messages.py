@@ -148,7 +148,7 @@ class Describe(Message, kind="describe"):
 
 @dataclass(frozen=True)
 class Run(Message, kind="run"):
-    """Starts an attempt. The process answers with `Begun`, and later with `Ended`."""
+    """Starts an attempt. The process answers with `Begun`, unless it marks the record, and later with `Ended`."""
 
     key: str
     #: What a guardian and a class process would get; see `launch_message` and `work_of`.
@@ -159,6 +159,8 @@ class Run(Message, kind="run"):
     output: str
     #: True: the node sends `Renew`. Release 0.4.0 does not, and the only member of a cluster need not.
     renews: bool = False
+    #: True: a mark in the record may replace `Begun`, so that a short run sends one message. Release 0.6.0 sets none.
+    reads_mark: bool = False
 
 
 @dataclass(frozen=True)

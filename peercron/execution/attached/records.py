@@ -3,6 +3,9 @@
 The node writes a record before it sends the attempt. The process locks the file before it starts the job, and holds the
 lock until the node has the result. The kernel frees the lock when the process exits. So the lock answers whether an
 attempt may be alive, also for a process that has no connection or is frozen.
+
+The process may also mark the record right before it starts the job. Unlike a delayed message, the mark is there even if
+the job blocks or kills its process at once.
 """
 
 from __future__ import annotations
@@ -17,11 +20,13 @@ from peercron.execution.memory_folder import create_memory_folder, find_memory_f
 from peercron.system.host.full_disk_errors import is_no_room
 
 FOLDER: Final = "attached"
+#: White space, so that every release can read a marked record.
+MARK: Final = b"\n"
 
 
 def write_record(path: Path, record: dict[str, Any]) -> None:
     """Raises OSError. The record is not synced to the disk, because no attempt survives a crash of the host."""
-    # This runs in a thread, where each system call costs the event loop a switch of the GIL. So it makes only three.
+    # This runs in the event loop for each attempt, so it makes only three system calls.
     data, flags = json.dumps(record).encode(), os.O_WRONLY | os.O_CREAT | os.O_TRUNC
     try:
         descriptor = os.open(path, flags, 0o666)
@@ -55,7 +60,7 @@ def lock_record(path: str) -> int:
     """Lock a record, and return its descriptor. Raises OSError if a node has given the attempt up."""
     import fcntl  # applications import this module on every system
 
-    descriptor = os.open(path, os.O_RDWR)
+    descriptor = os.open(path, os.O_RDWR | os.O_APPEND)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         os.stat(path)
@@ -63,6 +68,22 @@ def lock_record(path: str) -> int:
         os.close(descriptor)
         raise
     return descriptor
+
+
+def mark_begun(descriptor: int) -> bool:
+    """Note in a locked record that its job starts now. Returns False if that has failed."""
+    try:
+        return os.write(descriptor, MARK) == len(MARK)
+    except OSError:
+        return False
+
+
+def begun_ms(path: Path) -> int | None:
+    """Return when a record was marked, in UTC milliseconds, up to a few too early. None: no mark is to be seen."""
+    with suppress(OSError):
+        if path.read_bytes().endswith(MARK):
+            return path.stat().st_mtime_ns // 1_000_000
+    return None
 
 
 def remove_record(path: Path) -> None:

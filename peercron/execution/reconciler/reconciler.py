@@ -63,6 +63,8 @@ CALL_ITERATIONS: Final = 16
 #: After the node has reported the end of an attempt, it collects further ends for this time and reports them in one
 #: batch. This saves log entries and thus time.
 ENDS_GATHERED_S: Final = 0.01
+#: With fewer attempts than this, few ends could share an entry, and the wait would only delay them.
+ENDS_GATHERED_FROM: Final = 3
 #: States of an attempt that has not started, as far as the cluster knows.
 NOT_STARTED: Final = frozenset({AttemptState.ASSIGNED, AttemptState.READY})
 
@@ -374,7 +376,7 @@ class Reconciler:
         ends, self._ends, self._ends_timer = self._ends, [], None
         for command in ends:
             self._tasks.start(self._report_end(command))
-        if ends:
+        if ends and len(ends) + len(self._supervisor.running) >= ENDS_GATHERED_FROM:
             self._ends_timer = asyncio.get_running_loop().call_later(ENDS_GATHERED_S, self._report_ends)
 
     async def _report_end(self, command: AttemptFinished) -> None:
