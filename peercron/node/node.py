@@ -184,6 +184,7 @@ class Node:
     def _build_leader_duties(self) -> None:
         timers = self.settings.timers
         self.planner = PlannerLoop(self.machine, self.proposals.submit, self._cluster_clock)
+        self.proposals.on_submit = self.planner.follow
         self._planning = self._build_planning()
         failures = failure_reports_of(self.supervisor)
         self._unstarted = UnstartedSteps(failures.add_message, self.clock.wall_ms()) if failures else None
