@@ -28,6 +28,8 @@ TERMINATE_S: Final = 20.0
 LOG_LINES_MAX: Final = 1_000
 #: A process with so many unread bytes gets no log lines. With UNSENT_BYTES_MAX, it is disconnected.
 LOG_UNSENT_BYTES_MAX, UNSENT_BYTES_MAX = 1 << 20, 8 * LINE_BYTES_MAX
+#: `Forget` waits at most this long for another message, so that the process wakes only once for both.
+FORGET_WAIT_S: Final = 0.05
 
 log = logging.getLogger(__name__)
 
@@ -38,10 +40,24 @@ class _Process:
     is_server_worker: bool
     shutdown_s: float
     is_log_paused: bool = False
+    _unsent: bytes = b""
+    _timer: asyncio.TimerHandle | None = None
 
     def send(self, message: Message) -> None:
-        if not self.writer.is_closing():
-            self.writer.write(messages.encode(message))
+        self._unsent += messages.encode(message)
+        if not isinstance(message, messages.Forget):
+            self._flush()
+        elif self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(FORGET_WAIT_S, self._end_wait)
+
+    def _end_wait(self) -> None:
+        self._timer = None
+        self._flush()
+
+    def _flush(self) -> None:
+        unsent, self._unsent = self._unsent, b""
+        if unsent and not self.writer.is_closing():
+            self.writer.write(unsent)
             if self.writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
                 self.writer.transport.abort()
 

@@ -14,7 +14,7 @@ from peercron.client.launcher import node_socket
 from peercron.daemon.signals import Signals
 from peercron.embedded.host_node import connections as module
 from peercron.embedded.host_node.connections import LINGER_S, TERMINATE_S, Connections
-from peercron.execution.attached.messages import LogLine
+from peercron.execution.attached.messages import Forget, LogLine, Renew
 from tests.polling import until
 
 IDENTITY = {"version": "0.4.0", "digest": "a", "began_s": 1.0}
@@ -135,6 +135,16 @@ async def test_a_process_that_has_paused_the_log_gets_no_line_until_it_resumes(h
     assert not host.connections.is_log_sent()
     writer.write(b'{"is":"pause_log","is_paused":false}\n')
     assert json.loads(await reader.readline())["text"] == "kept"
+
+
+async def test_forget_leaves_with_the_next_message_or_else_by_itself(host) -> None:
+    reader, _, _ = await host.attach()
+    (process,) = host.connections._processes
+    process.writer.write = write = Mock(wraps=process.writer.write)
+    for message in (Forget("a"), Renew("b"), Forget("c")):
+        process.send(message)
+    assert write.call_count == 1
+    assert [json.loads(await reader.readline())["key"] for _ in range(3)] == ["a", "b", "c"]
 
 
 async def test_another_user_is_not_served(host, monkeypatch) -> None:
