@@ -38,7 +38,7 @@ def metrics(tmp_path: Path) -> dict[str, Metric]:
     node = FakeNode(settings, ClusterState(), tmp_path)
     found: dict[str, Metric] = {}
     http = MetricsRegistry()
-    for family in [*all_metrics(node, NOW_MS), *http.http_metrics()]:
+    for family in [*all_metrics(node, NOW_MS), *http.http_metrics(node.counters)]:
         suffixes = {"counter": ("_total",), "histogram": ("_bucket", "_sum", "_count")}.get(family.type, ("",))
         found |= dict.fromkeys((family.name + suffix for suffix in suffixes), family)
     return found

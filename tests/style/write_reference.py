@@ -23,12 +23,12 @@ from peercron.cli.root import COMMANDS, cli
 from peercron.cli.service import commands as service
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
-from peercron.daemon.http.errors import title_of
 from peercron.daemon.http.openapi.document import TAG_OF
 from peercron.daemon.http.openapi.errors import STATUSES, codes_of
 from peercron.daemon.http.routes.monitoring.metrics import MetricsRegistry
 from peercron.daemon.metrics.cluster import cluster_metrics
 from peercron.daemon.metrics.node import all_metrics
+from peercron.daemon.requests.errors import title_of
 from peercron.system.config.fields import FIELDS
 from peercron.system.config.settings import load
 from tests.daemon.http.conftest import NOW_MS, FakeNode
@@ -356,7 +356,7 @@ def families() -> tuple[list[Metric], set[str]]:
     with tempfile.TemporaryDirectory() as folder:
         addresses = {"peers": "127.0.0.1:7400", "self": "127.0.0.1:7400", "data_dir": folder}
         node = FakeNode(load(addresses, {}), ClusterState(), Path(folder))
-        found = [*all_metrics(node, NOW_MS), *MetricsRegistry().http_metrics()]
+        found = [*all_metrics(node, NOW_MS), *MetricsRegistry().http_metrics(node.counters)]
     return found, {family.name for family in cluster_metrics(ClusterState(), Statistics(), NOW_MS)}
 
 

@@ -10,23 +10,25 @@ from aiohttp import web
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.audit import RecordChange
-from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.idempotency import Once
 from peercron.core.queries.leftovers import purged_index
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.definition_access import JobEdit, authorize_edit
-from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.rights import REQUIRED_SCOPE, namespace_in_path
 from peercron.daemon.http.route_access import is_of_team, label_of_namespaces
 from peercron.daemon.http.worker_runs import WORKER_RUN
+from peercron.daemon.requests.idempotency import (
+    IDEMPOTENCY_KEY_MAX,
+    digest_of_request,
+    idempotency_key,
+    idempotency_since,
+)
 from peercron.errors import ProposalError
 from peercron.node.commit import TIMEOUT_S, log_change, propose, wait_applied
 
-#: Maximum length of an Idempotency-Key. It leaves room for a suffix, such as "#2" for the second command of a request.
-IDEMPOTENCY_KEY_MAX = NAME_LENGTH_MAX - 8
 #: How many commands a request with an Idempotency-Key has proposed so far.
 COMMITS: web.RequestKey[int] = web.RequestKey("commits", int)
 #: Whether the last command of the request was carried out. Missing: the request has not proposed one.
@@ -96,7 +98,7 @@ async def _answer_under(request: web.Request, key: str) -> Verdict | None:
 
 async def stored_key(request: web.Request) -> str | None:
     """Return the key under which the cluster stores the result of the request. Each team has keys of its own."""
-    key = idempotency_key(request)
+    key = idempotency_key(request.headers)
     if key is None or not (label := _team_of(request)):
         return key
     if (WORKER_RUN in request or REQUIRED_SCOPE not in request) and await _answer_under(request, key) is not None:
@@ -126,41 +128,14 @@ async def once_of(request: web.Request) -> Once | None:
         return None
     request[COMMITS] = number = request.get(COMMITS, 0) + 1
     digest = digest_of_request(request.method, request.path_qs, await request.read())
-    return Once(_numbered(key, number), digest, _since(request))
-
-
-def digest_of_request(method: str, target: str, body: bytes) -> bytes:
-    """Return a digest of the request. It is used to detect that an Idempotency-Key was reused for another request.
-
-    `target` is the path with its query, as in the request line.
-    """
-    return hashlib.blake2b(b"%b %b\n%b" % (method.encode(), target.encode(), body), digest_size=8).digest()
+    return Once(_numbered(key, number), digest, idempotency_since(request.headers))
 
 
 def check_idempotency_headers(request: web.Request) -> None:
     """Reject invalid idempotency headers, even if the request commits nothing."""
-    idempotency_key(request)
-    _since(request)
-
-
-def idempotency_key(request: web.Request) -> str | None:
-    key = request.headers.get("Idempotency-Key")
-    if key is None:
-        return None
-    if not 0 < len(key) <= IDEMPOTENCY_KEY_MAX:
-        raise BadRequest("header.Idempotency-Key", f"must be 1 to {IDEMPOTENCY_KEY_MAX} characters")
-    # aiohttp decodes bytes that are not UTF-8 as surrogates. A command with surrogates cannot be encoded.
-    if not key.isascii() and any("\ud800" <= character <= "\udfff" for character in key):
-        raise BadRequest("header.Idempotency-Key", "must be UTF-8")
-    return key
+    idempotency_key(request.headers)
+    idempotency_since(request.headers)
 
 
 def _numbered(key: str, number: int) -> str:
     return key if number == 1 else f"{key}#{number}"
-
-
-def _since(request: web.Request) -> int:
-    text = request.headers.get("Idempotency-Since", "0")
-    if not (text.isascii() and text.isdigit() and len(text) <= 18):
-        raise BadRequest("header.Idempotency-Since", f"{text[:99]!r}: must be the Peercron-Index of a response")
-    return int(text)

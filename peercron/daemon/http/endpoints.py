@@ -10,10 +10,11 @@ from typing import Any, Generic, TypeVar
 from aiohttp import web
 
 from peercron.daemon.http.commit import was_carried_out
+from peercron.daemon.http.json_bodies import optional_json_body
 from peercron.daemon.http.preconditions import refuse_revision
 from peercron.daemon.http.request_parameters import Route
-from peercron.daemon.http.request_parser import RequestParser
 from peercron.daemon.http.response import blocking_response, json_response
+from peercron.daemon.requests.parser import RequestParser
 from peercron.errors import PeercronError, Refused
 from peercron.formats.api.endpoint import Endpoint, In, Out, Reads
 
@@ -74,7 +75,7 @@ def serves_response(
         async def handle(request: web.Request) -> web.StreamResponse:
             if is_plain_deletion:
                 refuse_revision(request)
-            given = await parser.parse(request)
+            given = parser.parse(request.query, None if parser.is_query else await optional_json_body(request))
             try:
                 return await handler(request, given)
             except PeercronError as error:

@@ -14,8 +14,8 @@ from peercron.core.apply.jobs import find
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.older_levels import without_pause_source
 from peercron.core.queries.jobs.statuses import has_effect
-from peercron.daemon.http.body_fields import json_body
 from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.json_bodies import json_body
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.jobs import TOML
 from peercron.formats.jobspec.jobs_toml import parse_jobs

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
-from unicodedata import normalize
 
 from aiohttp import web
 
@@ -19,10 +18,10 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.invalid_names import name_problem
 from peercron.daemon.http.rights import own_namespace
+from peercron.daemon.requests.parameters import full_key
 from peercron.errors import ConfigError
 from peercron.formats.api.endpoint import Endpoint
 from peercron.node.commit import TIMEOUT_S
-from peercron.units import parse_duration_ms
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -56,25 +55,23 @@ def allows_stale(request: web.Request) -> bool:
     return text == "stale"
 
 
-def path_key(request: web.Request) -> str:
-    """Return "namespace/name" from the path parameters `namespace` and `name`."""
-    return f"{request.match_info['namespace']}/{request.match_info['name']}"
-
-
 def with_namespace(name: str) -> str:
     """Return "namespace/name". A name without a namespace gets `default`; see `own_key` for an authorized request.
 
     >>> with_namespace("backup"), with_namespace("ops/backup")
     ('default/backup', 'ops/backup')
     """
-    name = normalize("NFC", name)
-    return name if "/" in name else f"{DEFAULT_NAMESPACE}/{name}"
+    return full_key(name, DEFAULT_NAMESPACE)
+
+
+def path_key(request: web.Request) -> str:
+    """Return "namespace/name" from the path parameters `namespace` and `name`."""
+    return f"{request.match_info['namespace']}/{request.match_info['name']}"
 
 
 def own_key(request: web.Request, name: str) -> str:
     """Return "namespace/name". A name without a namespace gets that of the sender."""
-    name = normalize("NFC", name)
-    return name if "/" in name else f"{own_namespace(request)}/{name}"
+    return full_key(name, own_namespace(request))
 
 
 def check_names(parts: Mapping[str, str]) -> None:
@@ -82,28 +79,3 @@ def check_names(parts: Mapping[str, str]) -> None:
     given = [(part, parts[part]) for part in ("namespace", "name") if part in parts]
     if problems := [name_problem(part, text) for part, text in given if not is_valid_name(text)]:
         raise ConfigError(problems)
-
-
-def query_integer(request: web.Request, name: str, default: int, *, low: int = 0, high: int = 10**15) -> int:
-    text = request.query.get(name)
-    if text is None:
-        return default
-    if not (text.isascii() and text.isdigit() and len(text) <= 16 and low <= int(text) <= high):
-        raise BadRequest(f"query.{name}", f"{text!r}: must be a whole number from {low} to {high}")
-    return int(text)
-
-
-def query_flag(request: web.Request, name: str) -> bool:
-    """Return whether the flag `name` is set. A flag without a value, such as ?verbose, is set."""
-    text = request.query.get(name, "0").lower()
-    if text not in ("", "0", "1", "true", "false"):
-        raise BadRequest(f"query.{name}", f"{text!r}: must be 1 or 0")
-    return text in ("", "1", "true")
-
-
-def query_duration_ms(request: web.Request, name: str, default_ms: int, *, max_ms: int) -> int:
-    """Return the query parameter `name` as a duration in ms, capped at `max_ms`."""
-    try:
-        return min(max_ms, parse_duration_ms(request.query[name])) if name in request.query else default_ms
-    except ValueError as error:
-        raise BadRequest(f"query.{name}", str(error)) from None

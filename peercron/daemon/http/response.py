@@ -16,8 +16,9 @@ from peercron.core.names import DEFAULT_NAMESPACE
 from peercron.daemon.http.auth import TOKEN_EXPIRES_MS, authorize_again
 from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.interfaces import CLOCK, node_of
-from peercron.daemon.http.request_parameters import fresh_state, query_duration_ms, query_integer
+from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.rights import own_namespace, visible_namespaces
+from peercron.daemon.requests.parameters import WAIT_MS_MAX, query_duration_ms, query_integer
 from peercron.formats.api.caller_headers import EXPIRES_HEADER, OWN_HEADER
 from peercron.formats.json_encoding import encode_json
 from peercron.node.cooperative_iteration import iterate_cooperatively
@@ -27,7 +28,6 @@ from peercron.units import format_instant
 Row = TypeVar("Row")
 
 WAIT_MS = 30_000
-WAIT_MS_MAX = 600_000
 #: After a change, a blocking read waits this long before it builds its response again. This saves CPU time.
 COALESCE_S = 0.05
 #: How many resources `LastChanges` remembers.
@@ -142,8 +142,8 @@ async def blocking_response(
     """
     node, clock, changes = node_of(request), request.app[CLOCK], request.app[LAST_CHANGES]
     await fresh_state(request)
-    index = query_integer(request, "index", -1)
-    wait_ms = query_duration_ms(request, "wait", WAIT_MS, max_ms=WAIT_MS_MAX)
+    index = query_integer(request.query, "index", -1)
+    wait_ms = query_duration_ms(request.query, "wait", WAIT_MS, max_ms=WAIT_MS_MAX)
     resource = f"{request.path}?" + "&".join(
         f"{key}={value}" for key, value in sorted(request.query.items()) if key not in ("index", "wait", "consistency")
     )

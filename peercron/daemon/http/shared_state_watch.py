@@ -11,9 +11,10 @@ from peercron.core.cluster_state import Resource
 from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, STATE_FEED, node_of
-from peercron.daemon.http.request_parameters import fresh_state, query_duration_ms
-from peercron.daemon.http.response import WAIT_MS, WAIT_MS_MAX, json_response
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.response import WAIT_MS, json_response
 from peercron.daemon.http.streaming import stream
+from peercron.daemon.requests.parameters import WAIT_MS_MAX, query_duration_ms
 from peercron.formats.api.shared_state import KeyList, KeysQuery
 from peercron.formats.api.streams import NDJSON, SSE
 from peercron.node.shared_state_feed import Batch, ChangeLine
@@ -29,7 +30,7 @@ async def next_changes(request: web.Request, index: int, listing: Callable[[], A
     """
     node, clock = node_of(request), request.app[CLOCK]
     await fresh_state(request)
-    wait_s = query_duration_ms(request, "wait", WAIT_MS, max_ms=WAIT_MS_MAX) / 1_000
+    wait_s = query_duration_ms(request.query, "wait", WAIT_MS, max_ms=WAIT_MS_MAX) / 1_000
     until_s = clock.monotonic() + wait_s
     batch = _changes_after(request, index)
     while not batch.lines and (left_s := until_s - clock.monotonic()) > 0:

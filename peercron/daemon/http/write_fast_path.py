@@ -23,14 +23,13 @@ from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import Scope
 from peercron.daemon.http.auth import TOKEN_SYNC, authorize_again, bearer_token, caller_of
-from peercron.daemon.http.commit import IDEMPOTENCY_KEY_MAX, digest_of_request
 from peercron.daemon.http.errors import handle_errors
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.response import revision_etag
 from peercron.daemon.http.rights import CALLER, REQUIRED_SCOPE, RIGHTS, rights_of
 from peercron.daemon.http.routes.coordination.locks import acquire, is_accepted
-from peercron.daemon.http.routes.monitoring.metrics import METRICS_REGISTRY
 from peercron.daemon.http.subrequests import InnerRequest
+from peercron.daemon.requests.idempotency import IDEMPOTENCY_KEY_MAX, digest_of_request
 from peercron.errors import Refused
 from peercron.formats.api import locks, shared_state
 from peercron.formats.api.caller_headers import IMPLIED_HEADER
@@ -133,7 +132,6 @@ class DirectWrites:
 
     def __init__(self, connection: web.Request) -> None:
         self._connection, self._node, self._clock = connection, node_of(connection), connection.app[CLOCK]
-        self._metrics = connection.app[METRICS_REGISTRY]
 
     async def write(
         self, frame: RequestFrame, command: PutKey | ReleaseLock, on_accepted: Callable[[], None]
@@ -151,8 +149,7 @@ class DirectWrites:
             response = await _response(node, frame, command, done)
         except Exception as error:  # noqa: BLE001 - every exception becomes a response
             response = await _error_response(self._connection, frame, error)
-        status = f"{response.status // 100}xx"
-        self._metrics.count_request(*_ROUTES[type(command)], status, clock.monotonic() - started_s)
+        node.counters.count_request(*_ROUTES[type(command)], response.status, clock.monotonic() - started_s)
         return response
 
 

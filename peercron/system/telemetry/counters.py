@@ -12,6 +12,9 @@ from peercron.first_use import dataclass
 FLUSH_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0)
 PROPOSAL_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)
 LAG_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0)
+REQUEST_S: Final = (0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0)
+#: The status of a request whose client disconnected before the response.
+DISCONNECTED: Final = "gone"
 SNAPSHOT_S: Final = (0.1, 0.5, 1.0, 5.0, 15.0, 60.0, 300.0)
 
 
@@ -37,6 +40,16 @@ class Counters:
     backup_problem: str = ""
     #: The comparisons of states that this node has led, by outcome.
     comparisons: Counter[str] = field(default_factory=Counter)
+    #: The requests over HTTP and over the host's socket, by method, route and class of status; and their durations.
+    requests: Counter[tuple[str, ...]] = field(default_factory=Counter)
+    request_s: dict[tuple[str, ...], Histogram] = field(default_factory=dict)
+
+    def count_request(self, method: str, route: str, status: int | None, seconds: float) -> None:
+        """Count a request. Without a status, its client has disconnected."""
+        self.requests[method, route, DISCONNECTED if status is None else f"{status // 100}xx"] += 1
+        if (method, route) not in self.request_s:
+            self.request_s[method, route] = Histogram(REQUEST_S)
+        self.request_s[method, route].observe(seconds)
 
 
 @dataclass(frozen=True, slots=True)

@@ -120,7 +120,7 @@ class World:
             raise Refused(verdict.code.value, words(verdict.detail))
         return verdict
 
-    def request(self, method, path, body=None, *, params=None, again=False):
+    def request(self, method, path, body=None, *, params=None, headers=None, again=False):
         with self.lock:
             return self._answer(method, path, body, params)
 
@@ -154,7 +154,7 @@ def world(monkeypatch):
         def now(cls, tz=None):
             return world.now().astimezone(tz)
 
-    async def commit(_, command):
+    async def commit(command):
         return world.commit(command)
 
     async def fresh_state(_):
@@ -166,9 +166,9 @@ def world(monkeypatch):
     monkeypatch.setattr("apscheduler.triggers.interval.datetime", interval)
     monkeypatch.setattr("apscheduler.triggers.interval.isinstance", lambda *_: False, raising=False)
     monkeypatch.setattr(own_cluster, "request", world.request)
-    monkeypatch.setattr(routes, "commit", commit)
+    shared = SimpleNamespace(node=world, namespace="default", commit=commit)
+    monkeypatch.setattr(routes, "HttpRequest", lambda _: shared)
     monkeypatch.setattr(routes, "fresh_state", fresh_state)
-    for module in (routes, lease_access):
-        monkeypatch.setattr(module, "node_of", lambda _: world)
+    monkeypatch.setattr(lease_access, "node_of", lambda _: world)
     world.clock.advance(0.001)  # as in real life, instants from the clock are no whole seconds
     return world

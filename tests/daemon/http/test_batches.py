@@ -10,7 +10,7 @@ import pytest
 
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope
-from peercron.daemon.http.commit import IDEMPOTENCY_KEY_MAX
+from peercron.daemon.requests.idempotency import IDEMPOTENCY_KEY_MAX
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.formats.api.batches import OPERATIONS_MAX
 from peercron.formats.api.credentials import digest_of, fresh_token

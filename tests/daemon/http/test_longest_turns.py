@@ -29,8 +29,7 @@ from peercron.core.limits import JOBS_PER_FILE_MAX, LEDGER_KEPT_PER_JOB
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.runs.history_rows import known_rows
 from peercron.daemon.background.problem_watcher import ProblemWatcher
-from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES
-from peercron.daemon.http.routes.monitoring.metrics import METRICS_REGISTRY
+from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, NODE
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.formats.api.credentials import digest_of, fresh_token, run_credential
 from peercron.formats.wire.snapshot_parts_reader import Staging
@@ -121,7 +120,7 @@ class Walk:
     def routes_not_served(self) -> set[tuple[str, str]]:
         """Return the routes that have not answered any request with success."""
         app = self.site.app
-        served = {(method, path) for method, path, status in app[METRICS_REGISTRY].requests if status < "4xx"}
+        served = {(method, path) for method, path, status in app[NODE].counters.requests if status < "4xx"}
         return {(r.method, r.resource.canonical) for r in app.router.routes() if r.method != "HEAD"} - served
 
 

@@ -13,9 +13,9 @@ import pytest
 from openapi_spec_validator import validate
 
 from peercron import __version__
-from peercron.daemon.http import body_fields
 from peercron.daemon.http.app import ROUTES
 from peercron.daemon.http.openapi.document import TAG_OF
+from peercron.daemon.requests import body_fields
 from peercron.formats.api.endpoint import JSON
 from peercron.formats.api.jobs import VIEW_FIELDS
 from peercron.formats.jobspec import conversion

@@ -14,7 +14,6 @@ import msgspec
 
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
 from peercron.daemon.http.auth import RUN_RIGHTS
-from peercron.daemon.http.errors import title_of
 from peercron.daemon.http.openapi import job_schemas
 from peercron.daemon.http.openapi.docstrings import field_descriptions, sentences
 from peercron.daemon.http.openapi.errors import STATUSES, ProblemDetails, refusals_of, response_of
@@ -23,6 +22,7 @@ from peercron.daemon.http.openapi.operation import body_of, query_of, responses_
 from peercron.daemon.http.openapi.portable_schemas import portable, portable_component
 from peercron.daemon.http.openapi.request_headers import HEADERS, WRITE_HEADERS
 from peercron.daemon.http.request_parameters import Route
+from peercron.daemon.requests.errors import title_of
 from peercron.formats import api
 from peercron.formats.api.endpoint import JSON, PATH_PARAMETER, Content, Endpoint
 from peercron.formats.api.parameters import PATH

@@ -7,8 +7,8 @@ from typing import Annotated, Any, Final
 
 from msgspec import UNSET, Meta, UnsetType
 
-from peercron.daemon.http.errors import STATUS, title_of
 from peercron.daemon.http.openapi.operation import body_of
+from peercron.daemon.requests.errors import STATUS, title_of
 from peercron.formats.api.endpoint import Endpoint
 from peercron.formats.api.field_types import Count, JsonObject
 from peercron.formats.service_steps import ServiceStepView

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
-from peercron.daemon.http.commit import IDEMPOTENCY_KEY_MAX
+from peercron.daemon.requests.idempotency import IDEMPOTENCY_KEY_MAX
 from peercron.formats.api.parameters import text
 from peercron.formats.api.queues import CALL_HEADERS, CALLEE, UNIX_MS
 

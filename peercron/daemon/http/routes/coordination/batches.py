@@ -7,9 +7,9 @@ from hashlib import blake2b
 
 from aiohttp import web
 
-from peercron.daemon.http.commit import IDEMPOTENCY_KEY_MAX
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.subrequests import InnerRequest
+from peercron.daemon.requests.idempotency import IDEMPOTENCY_KEY_MAX
 from peercron.formats.api import batches as api
 from peercron.node.cooperative_iteration import in_parts, list_cooperatively
 

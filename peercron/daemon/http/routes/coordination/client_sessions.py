@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from peercron.core.commands.leases import CloseClient, OpenClient
+from peercron.core.commands.leases import OpenClient
 from peercron.core.model.leases import LeaseKind
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.lease_access import check_client_session
 from peercron.daemon.http.route_access import label_of_namespaces
-from peercron.errors import Refused
+from peercron.daemon.http.shared_requests import HttpRequest
+from peercron.daemon.requests import schedulers
 from peercron.formats.api import client_sessions as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.field_types import millis
@@ -47,27 +48,19 @@ async def open_client(request: web.Request, body: api.ClientBody) -> api.ClientO
 
 
 @serves(api.RENEW)
-async def renew_client(request: web.Request, _: NoFields) -> Reply[api.ClientRenewed]:
+async def renew_client(request: web.Request, body: NoFields) -> Reply[api.ClientRenewed]:
     """Renew a client session. The new lifetime is counted from when the client sent the request.
 
     `leases` has the fencing tokens of the leases that end with the session. The list shows the state at the log
     index in the response's Peercron-Index header. Fails with `stale_token` if the session has ended.
     """
-    client, node = int(request.match_info["id"]), node_of(request)
-    await check_client_session(request, client)
-    lease = node.state.leases.get(client)
-    if lease is not None and lease.kind is not LeaseKind.CLIENT:
-        raise Refused("stale_token", f"client session {client} has ended")
-    left_ms = await node.renew(client, TIMEOUT_S)
-    leases = list(node.state.client_leases.get(client, ()))
-    renewed: api.ClientRenewed = {"client": client, "expires_in": left_ms / 1_000, "leases": leases}
-    return Reply(renewed, headers={"Peercron-Index": str(node.state.index)})
+    await check_client_session(request, int(request.match_info["id"]))
+    renewed = await schedulers.renew_session(HttpRequest(request), body)
+    return Reply(renewed, headers={"Peercron-Index": str(node_of(request).state.index)})
 
 
 @serves(api.CLOSE)
-async def close_client(request: web.Request, _: NoQuery) -> api.ClientClosed:
+async def close_client(request: web.Request, query: NoQuery) -> api.ClientClosed:
     """Close a client session and release everything that it holds."""
-    client = int(request.match_info["id"])
-    await check_client_session(request, client)
-    await commit(request, CloseClient(client))
-    return {"closed": client}
+    await check_client_session(request, int(request.match_info["id"]))
+    return await schedulers.close_session(HttpRequest(request), query)

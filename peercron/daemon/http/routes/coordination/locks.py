@@ -14,7 +14,7 @@ from peercron.core.model.locks import Claim, Grant, LockKind, Waiter
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.row_copies import replace
 from peercron.daemon.http.auth import authenticate_attempt, caller_of
-from peercron.daemon.http.commit import idempotency_key, once_of
+from peercron.daemon.http.commit import once_of
 from peercron.daemon.http.disconnects import watch_caller
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import LOCK_WAITERS, node_of
@@ -25,10 +25,11 @@ from peercron.daemon.http.request_parameters import (
     own_key,
     path_key,
 )
-from peercron.daemon.http.response import WAIT_MS_MAX
 from peercron.daemon.http.route_access import is_of_team
 from peercron.daemon.http.subrequests import InnerRequest
 from peercron.daemon.http.visible_node import check_readable, visible_node
+from peercron.daemon.requests.idempotency import idempotency_key
+from peercron.daemon.requests.parameters import WAIT_MS_MAX
 from peercron.errors import Refused
 from peercron.formats.api import locks as api
 from peercron.formats.api.endpoint import NoQuery
@@ -139,7 +140,7 @@ async def acquire(request: web.Request, body: api.AcquireBody) -> Reply[api.Gran
 def _lock_request(request: web.Request, body: api.AcquireBody, is_abandoned: IsAbandoned) -> LockRequest:
     default_kind = LockKind.RW if body.shared else LockKind.SEMAPHORE if body.permits > 1 else LockKind.MUTEX
     kind, wait_ms = LockKind(body.kind or default_kind), min(WAIT_MS_MAX, millis(body.wait))
-    chosen_name = body.request or idempotency_key(request)
+    chosen_name = body.request or idempotency_key(request.headers)
     claim = Claim(
         owner=body.owner,
         ttl_ms=millis(body.ttl, 0 if body.client or body.run else api.TTL_MS),

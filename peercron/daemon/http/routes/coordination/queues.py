@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 import base64
-import json
-import re
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import partial
 from itertools import islice
-from urllib.parse import unquote
 
 import msgspec
 from aiohttp import web
@@ -19,17 +15,14 @@ from peercron.core.apply.jobs import find
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.message_queues import (
     AckItems,
-    CancelItem,
     DeleteQueue,
     ExtendDelivery,
     MoveCalls,
     NackItems,
     PurgeQueue,
-    PutItem,
     PutQueue,
     ReceiveItems,
     ReplayItems,
-    RescheduleItem,
 )
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.message_queues import Item, Queue, oldest_ms
@@ -40,7 +33,6 @@ from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.disconnects import watch_caller
 from peercron.daemon.http.endpoints import Reply, serves
-from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms
 from peercron.daemon.http.interfaces import QUEUE_WAITERS, node_of
 from peercron.daemon.http.lease_access import check_client_session, check_lease
@@ -50,11 +42,14 @@ from peercron.daemon.http.request_parameters import (
     fresh_state,
     path_key,
 )
-from peercron.daemon.http.response import WAIT_MS_MAX, revision_etag
+from peercron.daemon.http.response import revision_etag
 from peercron.daemon.http.rights import own_namespace, require
 from peercron.daemon.http.route_access import is_of_team
+from peercron.daemon.http.shared_requests import HttpRequest
 from peercron.daemon.http.visible_node import check_readable, visible_node
-from peercron.errors import ConfigError, Problem, Refused
+from peercron.daemon.requests import calls
+from peercron.daemon.requests.parameters import WAIT_MS_MAX
+from peercron.errors import Refused
 from peercron.formats.api import queues as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
@@ -163,78 +158,20 @@ async def put_item(request: web.Request, body: api.ItemBody) -> Reply[api.ItemPu
     for a while after that item was acked or became a dead letter. For a duplicate, the response has status 200 instead
     of 201, and the id of the earlier item.
     """
-    payload, is_binary = _payload(body)
-    is_call, level = "Peercron-Call" in request.headers, node_of(request).state.level
-    at_ms, callee = _at_ms(request), unquote(_header(request, "Peercron-Callee", api.CALLEE))
-    headers = _call_headers(request) or ("{}" if is_call and not callee else "")
-    if (is_call and level not in rules.CALL_IDS) or (headers and level not in rules.CALL_HEADERS):
-        level = (await fresh_state(request)).level  # a node of a new cluster may not have seen its level yet
-    command = PutItem(
-        *_namespace_and_name(request),
-        payload,
-        is_binary,
-        key=body.key or "",
-        priority=body.priority,
-        group=body.group or "",
-        delay_ms=millis(body.delay),
-        marks_duplicate=level in rules.CALL_IDS,
-        has_lasting_id=is_call and level in rules.CALL_IDS,
-    )
-    if level in rules.CALL_IDS:
-        command = replace(command, at_ms=at_ms, callee=callee, has_one_run="Peercron-One-Run" in request.headers)
-    if headers and level in rules.CALL_HEADERS:
-        command = replace(command, headers=headers)
-    done = await commit(request, command)
-    id_ = int(done.value or 0)
-    is_new = id_ >= done.index
-    return Reply({"queue": path_key(request), "id": abs(id_), "added": is_new}, status=201 if is_new else 200)
+    put = await calls.put_item(HttpRequest(request), body)
+    return Reply(put, status=201 if put["added"] else 200)
 
 
 @serves(api.CANCEL_ITEM)
 async def cancel_item(request: web.Request, body: api.WaitingItemBody) -> api.ItemChanged:
     """Delete an item that waits, by its `id` or `key`. Its key is free again."""
-    done = await commit(request, CancelItem(*_namespace_and_name(request), body.id, body.key or ""))
-    return {"queue": path_key(request), "id": int(done.value or 0) or None}
+    return await calls.cancel_item(HttpRequest(request), body)
 
 
 @serves(api.RESCHEDULE_ITEM)
 async def reschedule_item(request: web.Request, body: api.RescheduleBody) -> api.ItemChanged:
     """Give an item that waits a new `delay`, by its `id` or `key`."""
-    command = RescheduleItem(
-        *_namespace_and_name(request), body.id, body.key or "", millis(body.delay), _at_ms(request)
-    )
-    return {"queue": path_key(request), "id": int((await commit(request, command)).value or 0) or None}
-
-
-def _at_ms(request: web.Request) -> int | None:
-    return int(text) if (text := _header(request, "Peercron-At", api.UNIX_MS)) else None
-
-
-def _call_headers(request: web.Request) -> str:
-    """Return the headers of a call as its item stores them, or ""."""
-    if not (text := _header(request, "Peercron-Call-Headers", api.CALL_HEADERS)):
-        return ""
-    try:
-        return json.dumps(msgspec.json.decode(base64.b64decode(text), type=dict[str, str]), separators=(",", ":"))
-    except (ValueError, msgspec.DecodeError):
-        raise BadRequest("header.Peercron-Call-Headers", "must be Base64 of a JSON object of texts") from None
-
-
-def _header(request: web.Request, name: str, pattern: str) -> str:
-    """Return an option of a call, or "". It is a header, because older nodes refuse a body with an unknown field."""
-    text = request.headers.get(name, "")
-    if not re.fullmatch(pattern, text):
-        raise BadRequest(f"header.{name}", f"must match {pattern}")
-    return text
-
-
-def _payload(body: api.ItemBody) -> tuple[bytes, bool]:
-    """Return the payload of a new item, and whether it is binary (not JSON)."""
-    if (body.payload is msgspec.UNSET) == (body.payload_base64 is msgspec.UNSET):
-        raise ConfigError([Problem("payload", "exactly one of payload (any JSON) and payload_base64 is required")])
-    if body.payload_base64 is msgspec.UNSET:
-        return msgspec.json.encode(body.payload), False
-    return base64.b64decode(body.payload_base64), True
+    return await calls.reschedule_item(HttpRequest(request), body)
 
 
 @serves(api.PEEK)

@@ -12,10 +12,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.model.shared_state import Key
-from peercron.daemon.http.body_fields import json_body
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import Reply, serves, serves_response
 from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.json_bodies import json_body
 from peercron.daemon.http.preconditions import revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
     fresh_state,

@@ -30,11 +30,11 @@ from peercron.core.queries.runs.lookups import skip_reason
 from peercron.core.queries.secrets import ciphertext_of
 from peercron.core.reasons import first_code, words
 from peercron.daemon.http.auth import authorize, caller_of
-from peercron.daemon.http.body_fields import json_body, parse_json
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.json_bodies import json_body
 from peercron.daemon.http.origin_and_host_checks import check_host
 from peercron.daemon.http.request_parameters import fresh_state, own_key, with_namespace
 from peercron.daemon.http.rights import CALLER, rights_of
@@ -51,6 +51,7 @@ from peercron.daemon.http.webhook_bodies import (
     read_form,
 )
 from peercron.daemon.http.webhook_signatures import NOT_SIGNED, SIGNATURE_HEADERS, flaw_of_signature
+from peercron.daemon.requests.body_fields import parse_json
 from peercron.errors import ConfigError, NoLeader, OutcomeUnknown, Problem, Refused
 from peercron.execution.shepherd.environment import resolve
 from peercron.formats.api import external_triggers as api

@@ -34,12 +34,12 @@ from peercron.core.schedule.job_slots import Slot, slots_of
 from peercron.core.schedule.moved_slots import origins_of
 from peercron.core.schedule.zones import zone_named
 from peercron.daemon.http.auth import caller_of
-from peercron.daemon.http.body_fields import json_body
 from peercron.daemon.http.commit import commit, earlier_result
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.errors import BadRequest, NameTaken
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.job_bodies import json_or_toml, notes_on_text, only_job, status_for_level
+from peercron.daemon.http.json_bodies import json_body
 from peercron.daemon.http.preconditions import expected_revision, revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
     fresh_state,

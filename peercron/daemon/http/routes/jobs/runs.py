@@ -25,17 +25,18 @@ from peercron.core.queries.runs import lookups as run_queries
 from peercron.core.queries.runs.incoming_payloads import payload_of
 from peercron.core.queries.slots.admission import retry_of
 from peercron.daemon.http.auth import authenticate_attempt, catch_up_for_attempt
-from peercron.daemon.http.body_fields import read_fields
 from peercron.daemon.http.commit import commit, earlier_result
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms
 from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.json_bodies import optional_json_body
 from peercron.daemon.http.request_parameters import (
     fresh_state,
 )
 from peercron.daemon.http.response import encoded_list
 from peercron.daemon.http.visible_node import fresh_visible_state, readable_key, visible_node
+from peercron.daemon.requests.body_fields import fields_of
 from peercron.errors import ConfigError, Problem, Refused, RunNotFound
 from peercron.formats.api import runs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
@@ -265,7 +266,7 @@ async def report_defaults(request: web.Request, _: NoQuery) -> api.DefaultsTaken
 
     A Python job sends this by itself. The header `Authorization` must have the attempt's PEERCRON_TOKEN.
     """
-    body = (await read_fields(request, *api.DefaultsBody.__struct_fields__)).values
+    body = (fields_of(await optional_json_body(request), (*api.DefaultsBody.__struct_fields__,))).values
     token, params = as_integer(body.get("token")), body.get("params")
     if type(token) is not int or not isinstance(params, dict) or not all(type(each) is str for each in params.values()):
         raise ConfigError([Problem("", "must be an object with `token` (a whole number) and `params` (texts by name)")])
@@ -285,7 +286,7 @@ async def checkpoint(request: web.Request, _: NoQuery) -> api.CheckpointTaken:
     The field `token` is the fencing token of the attempt that saves the checkpoint. The header `Authorization` must
     have the credential of the same attempt, from its variable PEERCRON_TOKEN.
     """
-    body = (await read_fields(request, *api.CheckpointBody.__struct_fields__)).values
+    body = (fields_of(await optional_json_body(request), (*api.CheckpointBody.__struct_fields__,))).values
     token = as_integer(body.get("token"))
     if "data" not in body or type(token) is not int:
         raise ConfigError([Problem("", "must be an object with `token` (a whole number) and `data` (any JSON)")])

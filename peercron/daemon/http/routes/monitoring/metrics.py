@@ -16,61 +16,47 @@ from prometheus_client.core import Metric
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
-from peercron.core.histogram import Histogram
 from peercron.daemon.http.endpoints import serves_response
 from peercron.daemon.http.interfaces import CERTIFICATES, CLOCK, node_of
 from peercron.daemon.metrics.families import by_one_label, counters, histograms
 from peercron.daemon.metrics.node import all_metrics
 from peercron.formats.api import cluster as api
 from peercron.formats.api.endpoint import NoQuery
+from peercron.system.telemetry.counters import DISCONNECTED, Counters
 
-LATENCY_S = (0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0)
 #: Value of the label `route` for requests that match no route.
 UNMATCHED = "unmatched"
-#: Value of the label `status` for requests whose client disconnected before the response.
-DISCONNECTED = "gone"
 #: HTTP status of a refused request -> value of the label `reason`.
 REFUSED = {401: "unauthenticated", 403: "forbidden", 421: "misdirected"}
 
 
 class MetricsRegistry(Collector):
-    """Counts the HTTP requests of one server, and writes the text of all metrics.
+    """Counts the callers that one server has refused, and writes the text of all metrics.
 
     Each server has a registry of its own, because one process may run several nodes. The number of series is bounded:
     there are only so many routes and methods, and six classes of status.
     """
 
     def __init__(self) -> None:
-        #: (method, route, class of status) -> number of requests.
-        self.requests: Counter[tuple[str, ...]] = Counter()
         #: Number of refused requests for each reason in REFUSED.
         self.refused: Counter[str] = Counter(dict.fromkeys(REFUSED.values(), 0))
-        #: (method, route) -> durations.
-        self.durations_s: dict[tuple[str, ...], Histogram] = {}
         self._metrics: list[Metric] = []
         self._registry = CollectorRegistry(auto_describe=False)
         self._registry.register(self)
         ProcessCollector(registry=self._registry)
 
-    def count_request(self, method: str, route: str, status: str, seconds: float) -> None:
-        self.requests[method, route, status] += 1
-        key = method, route
-        if key not in self.durations_s:
-            self.durations_s[key] = Histogram(LATENCY_S)
-        self.durations_s[key].observe(seconds)
-
     def collect(self) -> Iterator[Metric]:
         """Yield the metrics that `self.text()` has stored. prometheus_client calls this method to encode them."""
         yield from self._metrics
 
-    def http_metrics(self) -> list[Metric]:
+    def http_metrics(self, counted: Counters) -> list[Metric]:
         return [
             counters(
                 "peercron_http_requests",
                 f"HTTP requests, by class of status, such as 2xx. The status is `{DISCONNECTED}` if the client "
                 "disconnected before the response.",
                 ("method", "route", "status"),
-                self.requests,
+                counted.requests,
             ),
             counters(
                 "peercron_http_refused_callers",
@@ -83,13 +69,13 @@ class MetricsRegistry(Collector):
                 "peercron_http_request_duration_seconds",
                 "Duration of HTTP requests. Blocking reads and streams last as long as their client asked for.",
                 ("method", "route"),
-                self.durations_s,
+                counted.request_s,
             ),
         ]
 
     async def text(self, metrics: list[Metric], accept: str) -> tuple[bytes, str]:
-        """Encode `metrics` and the HTTP metrics in the format that `accept` selects. Return (text, content type)."""
-        self._metrics = [*metrics, *self.http_metrics()]
+        """Encode `metrics` in the format that `accept` selects. Return (text, content type)."""
+        self._metrics = metrics
         encode, content_type = choose_encoder(accept)
         return await asyncio.to_thread(encode, self._registry), content_type
 
@@ -102,17 +88,17 @@ async def count_requests(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
     """Count each request. This middleware is outside `handle_errors`, so it sees the status of error responses too."""
-    clock, status = request.app[CLOCK], DISCONNECTED
+    clock, status = request.app[CLOCK], None
     started_s = clock.monotonic()
     try:
         response = await handler(request)
-        status = f"{response.status // 100}xx"
+        status = response.status
         if response.status in REFUSED:
             request.app[METRICS_REGISTRY].refused[REFUSED[response.status]] += 1
         return response
     finally:
         method, route = _route_of(request)
-        request.app[METRICS_REGISTRY].count_request(method, route, status, clock.monotonic() - started_s)
+        node_of(request).counters.count_request(method, route, status, clock.monotonic() - started_s)
 
 
 def _route_of(request: web.Request) -> tuple[str, str]:
@@ -125,5 +111,6 @@ async def metrics(request: web.Request, _: NoQuery) -> web.Response:
     """Read all metrics of this node and of the cluster, for Prometheus. Needs no leader."""
     node, clock = node_of(request), request.app[CLOCK]
     found = all_metrics(node, clock.wall_ms(), request.app[CERTIFICATES])
+    found += request.app[METRICS_REGISTRY].http_metrics(node.counters)
     text, content_type = await request.app[METRICS_REGISTRY].text(found, request.headers.get("Accept", ""))
     return web.Response(body=text, headers={"Content-Type": content_type})

@@ -13,7 +13,7 @@ from peercron.core.model.policies import Concurrency
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.daemon.http.routes.jobs import calls
+from peercron.daemon.requests import calls
 from tests.daemon.http.conftest import NOW_MS
 
 MAIL = "/v1/queues/default/mail"

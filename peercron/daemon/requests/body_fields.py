@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import Any, TypeVar
 
 import msgspec
-from aiohttp import web
 
-from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.requests.errors import BadRequest
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.field_types import JSON_INTEGER_MAX, as_integer
 from peercron.system.config.fields import nearest
@@ -73,27 +72,13 @@ class BodyFields:
             raise ConfigError(self._problems)
 
 
-async def read_fields(request: web.Request, *known: str) -> BodyFields:
-    """Read the JSON object in the body, which may be empty. Raises ConfigError for fields that are not in `known`."""
-    if not await request.read():  # `request.can_read_body` would be False here if the body was read before
-        return BodyFields({})
-    body = await json_body(request)
+def fields_of(body: Any, known: tuple[str, ...]) -> BodyFields:
+    """Return the fields of a parsed body. Raises ConfigError unless it is an object whose fields are in `known`."""
     if not isinstance(body, dict):
         raise ConfigError([Problem("", "the body must be a JSON object")])
     if unknown := [key for key in body if key not in known]:
         raise ConfigError([Problem(key, f"unknown field{nearest(key, known)}") for key in unknown])
     return BodyFields(body)
-
-
-async def json_body(request: web.Request) -> Any:
-    """Return the parsed JSON body. Raises BadRequest if the body or its content type is not JSON.
-
-    Checking the content type prevents cross-site request forgery: an HTML form can send a JSON body, but it cannot
-    declare a JSON content type.
-    """
-    if request.content_type != "application/json" and not request.content_type.endswith("+json"):
-        raise BadRequest("header.Content-Type", "must be application/json", code="media_type", status=415)
-    return parse_json(await request.read(), request.charset)
 
 
 def parse_json(data: bytes, charset: str | None = None) -> Any:

@@ -11,12 +11,11 @@ from functools import cached_property
 from typing import Any, Generic
 
 import msgspec.inspect as types
-from aiohttp import web
 
 from peercron.core.struct_rows import as_struct
-from peercron.daemon.http.body_fields import BodyFields, read_fields
-from peercron.daemon.http.errors import BadRequest
-from peercron.daemon.http.request_parameters import query_flag, query_integer
+from peercron.daemon.requests.body_fields import BodyFields, fields_of
+from peercron.daemon.requests.errors import BadRequest
+from peercron.daemon.requests.parameters import query_flag, query_integer
 from peercron.formats.api.endpoint import In
 from peercron.formats.api.field_types import PARSER, Query
 from peercron.formats.api.parameters import QUERY_NUMBER_MAX
@@ -56,8 +55,8 @@ class RequestParser(Generic[In]):
     """Reads requests of one type."""
 
     def __init__(self, takes: type[In]) -> None:
-        self._takes, self._is_query = takes, issubclass(takes, Query)
-        self.query_names: tuple[str, ...] = takes.__struct_encode_fields__ if self._is_query else ()
+        self._takes, self.is_query = takes, issubclass(takes, Query)
+        self.query_names: tuple[str, ...] = takes.__struct_encode_fields__ if self.is_query else ()
 
     @cached_property
     def _fields(self) -> Mapping[str, _Field]:
@@ -66,13 +65,13 @@ class RequestParser(Generic[In]):
         assert isinstance(described, types.StructType)
         return {field.encode_name: _Field.of(field) for field in described.fields}
 
-    async def parse(self, request: web.Request) -> In:
+    def parse(self, query: Mapping[str, str], parsed_body: Any) -> In:
         """Raise BadRequest for the first wrong parameter of a query, or ConfigError for all wrong fields of a body."""
         fields = self._fields
-        if self._is_query:
-            wanted = [(name, each) for name, each in fields.items() if each.declared.required or name in request.query]
-            return self._takes(**{each.declared.name: _from_query(request, name, each) for name, each in wanted})
-        body = await read_fields(request, *fields)
+        if self.is_query:
+            wanted = [(name, each) for name, each in fields.items() if each.declared.required or name in query]
+            return self._takes(**{each.declared.name: _from_query(query, name, each) for name, each in wanted})
+        body = fields_of(parsed_body, tuple(fields))
         values = {
             each.declared.name: _from_body(body, name, each)
             for name, each in fields.items()
@@ -82,8 +81,8 @@ class RequestParser(Generic[In]):
         return self._takes(**values)
 
 
-def _from_query(request: web.Request, name: str, field: _Field) -> Any:
-    given = request.query.get(name)
+def _from_query(query: Mapping[str, str], name: str, field: _Field) -> Any:
+    given = query.get(name)
     if field.parse is not None:
         try:
             return field.parse(given or "")
@@ -97,8 +96,8 @@ def _from_query(request: web.Request, name: str, field: _Field) -> Any:
             raise BadRequest(f"query.{name}", message)
         return options[given]
     if isinstance(field.kind, types.IntType):
-        return query_integer(request, name, 0, low=field.kind.ge or 0, high=field.kind.le or QUERY_NUMBER_MAX)
-    return query_flag(request, name) if isinstance(field.kind, types.BoolType) else given
+        return query_integer(query, name, 0, low=field.kind.ge or 0, high=field.kind.le or QUERY_NUMBER_MAX)
+    return query_flag(query, name) if isinstance(field.kind, types.BoolType) else given
 
 
 def _from_body(body: BodyFields, name: str, field: _Field) -> Any:
