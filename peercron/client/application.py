@@ -9,12 +9,14 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from peercron.client import node_directory
 from peercron.client.default_addresses import default_addresses
+from peercron.client.launcher.request_frames import PROTOCOL
 from peercron.client.node_directory import DEFAULT_FOLDER, DEVELOPMENT, RECORD, START_LOCK, NodeRecord
 from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
@@ -46,6 +48,8 @@ class Location(NamedTuple):
     pin: str = ""
     #: True: the addresses are the default ones, so the node of another application may answer; see `program_code`.
     is_guess: bool = False
+    #: The data directory, if the node at the first address serves requests on its socket there.
+    socket_folder: Path | None = None
 
 
 class _Directory(Protocol):
@@ -96,7 +100,7 @@ class Application:
         record, serves = directory.read_record(self.folder)
         is_own = self.is_attached or not self._peers or (record is not None and record.peers == self._peers)
         if record is not None and serves and is_own:
-            return _location(record)
+            return _location(record)._replace(socket_folder=self.folder if record.socket_protocol >= PROTOCOL else None)
         if self.start_node is not None:
             self.start_node()
         is_starting = directory.is_starting(self.folder) and (is_own or record is None)
@@ -131,6 +135,15 @@ _current: Application | None = None
 def set_application(application: Application) -> None:
     global _current  # noqa: PLW0603 - `enqueue` and `Client` get no handle of the node
     _current = application
+
+
+def choice() -> object:
+    """Return a value that changes if `locate` may choose another application. This reads no file."""
+    if _current is not None:
+        return _current, _current.is_attached
+    with suppress(OSError):
+        return os.getcwd()
+    return None
 
 
 def arguments_of_own_node() -> dict[str, Any]:
@@ -176,6 +189,12 @@ def token_of_environment() -> str:
             return decode_text(file.read()).strip()
     except (OSError, TextError) as error:
         raise ConfigError([Problem("PEERCRON_TOKEN_FILE", cannot_read(path, error))]) from None
+
+
+def credential_in(folder: Path) -> str:
+    """Return a root credential for the node of this data directory, or "" if this user cannot read its secret."""
+    record = node_directory.read_record(folder)[0]
+    return _credential(record) if record is not None else ""
 
 
 def _location(record: NodeRecord) -> Location:

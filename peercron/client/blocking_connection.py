@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from threading import Event
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlencode, urlsplit
 
 from peercron.client import pins
@@ -43,6 +43,9 @@ from peercron.errors import (
 from peercron.system.net.tls.pinned_authority import fetch
 from peercron.system.redaction.credentials import shown_address
 from peercron.version import __version__
+
+if TYPE_CHECKING:
+    from peercron.client.host_socket import HostSocket
 
 T = TypeVar("T")
 _CHUNK_BYTES = 64 * 1024
@@ -98,6 +101,8 @@ class Connection:
     headers: Mapping[str, str] = field(default_factory=dict)
     #: Called with the headers of each response of a node.
     on_response: Callable[[http.client.HTTPMessage], object] | None = None
+    #: The socket of the node at the first address. That node gets a request over HTTP only if its socket declines it.
+    host_socket: HostSocket | None = None
 
     def request(
         self,
@@ -177,6 +182,8 @@ class Connection:
 
     def _probe_path(self) -> str:
         """Return the route that tells whether a node answers. A run on a worker may not read STATUS."""
+        if self.host_socket is not None:
+            return LIVE
         token = self._token()
         return LIVE if token.startswith("pcr_run_") or token in _tokens_without_status else STATUS
 
@@ -271,6 +278,8 @@ class Connection:
 
     def _send(self, address: str, request: Request, timeout_s: float, answer_s: float | None = None) -> Answer:
         """Send the request to one node and read the whole answer."""
+        if address == self.addresses[0] and (answer := self._send_over_socket(request, answer_s or timeout_s)):
+            return answer
         link, response = self._open(address, request, timeout_s, read_s=timeout_s, answer_s=answer_s or timeout_s)
         content = None
         try:
@@ -284,6 +293,16 @@ class Connection:
             else:
                 self.links.keep(address, link, self.clock.monotonic())
         return Answer(response.status, {name.lower(): value for name, value in response.getheaders()}, content)
+
+    def _send_over_socket(self, request: Request, timeout_s: float) -> Answer | None:
+        if self.host_socket is None or isinstance(request.body, Upload | bytes):
+            return None
+        head = (request.method, _target(request), dict(request.headers))
+        if (got := self.host_socket.exchange(head, encode_body(request.body)[0] or b"", timeout_s)) is None:
+            return None
+        if got.status >= http.client.BAD_REQUEST:
+            raise self.to_error(got.status, got.body, self.host_socket.name, request.method)
+        return Answer(got.status, {"peercron-index": str(got.state_index), "peercron-level": str(got.level)}, got.body)
 
     def _open(
         self, address: str, request: Request, timeout_s: float, *, read_s: float | None, answer_s: float | None = None
@@ -313,14 +332,13 @@ class Connection:
         }
         headers |= path_header(address, request.path) | implied_header(request.path)
         link = self._connect(address, pin if self.ca_file is None else "", timeout_s)
-        target = f"{request.path}?{urlencode(request.params)}" if request.params else request.path
         sent_whole = not isinstance(request.body, Upload)
         try:
             sock = link.sock
             # A node may refuse an upload before it has read all of it. The node then closes the connection, and
             # sending the rest fails.
             with suppress(*(() if sent_whole else (BrokenPipeError, ConnectionResetError))):
-                link.request(method, url.path.rstrip("/") + target, content, headers)
+                link.request(method, url.path.rstrip("/") + _target(request), content, headers)
                 sent_whole = True
             sock.settimeout(answer_s or timeout_s)
             response = link.getresponse()
@@ -405,6 +423,10 @@ def is_base_url(text: str) -> bool:
     except ValueError:
         return False
     return url.scheme in ("http", "https") and bool(host)
+
+
+def _target(request: Request) -> str:
+    return f"{request.path}?{urlencode(request.params)}" if request.params else request.path
 
 
 def _content(body: object) -> tuple[bytes | Iterator[bytes] | None, dict[str, str]]:

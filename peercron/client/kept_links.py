@@ -33,7 +33,7 @@ class KeptLinks:
         with suppress(IndexError):
             for _ in range(LINKS_MAX):
                 kept = self._idle.pop()
-                if kept.address == address and now_s - kept.since_s <= KEPT_S and _is_silent(kept.link):
+                if kept.address == address and now_s - kept.since_s <= KEPT_S and is_silent(kept.link.sock):
                     return kept.link
                 kept.link.close()
         return None
@@ -52,10 +52,11 @@ class KeptLinks:
                     self._idle.pop().link.close()
 
 
-def _is_silent(link: HTTPConnection) -> bool:
+def is_silent(link: socket.socket) -> bool:
+    """Return whether an idle connection is open, and has nothing to read."""
     try:
-        link.sock.settimeout(0)
-        link.sock.recv(1, socket.MSG_PEEK)
+        link.settimeout(0)
+        link.recv(1, socket.MSG_PEEK)
     except OSError as error:
         return isinstance(error, BlockingIOError)
     return False

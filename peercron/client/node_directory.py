@@ -1,6 +1,6 @@
 """The files in an application's data directory through which its processes find the node of their host.
 
-    node.sock    the node listens here for the processes of the application
+    node.sock    the node listens here for the processes of the application, and for their requests
     node.start   locked by the process that starts the node, and then by the node until it ends
     node.json    the `NodeRecord`; locked for as long as its URLs may be used
     node.stderr  the node's standard error
@@ -49,6 +49,8 @@ class NodeRecord:
     ca_file: str = ""
     #: The pin of the authority of `--tls auto`, or "".
     pin: str = ""
+    #: The version of the requests that the socket serves; see `launcher.request_frames`. 0: it serves none.
+    socket_protocol: int = 0
 
 
 def read_record(folder: Path) -> tuple[NodeRecord | None, bool]:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping
+from dataclasses import replace
+from pathlib import Path
 from threading import Event
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from weakref import WeakSet
 
 from peercron.client import application, pins
-from peercron.client.application import POLL_S, START_S, Location
+from peercron.client.application import POLL_S, START_S, Location, credential_in
 from peercron.client.blocking_connection import Answer, Connection
+from peercron.client.host_socket import HostSocket
 from peercron.client.idempotency import RepeatRule
 from peercron.client.kept_links import OWN_LINKS
 from peercron.client.launcher.node_enabled import VARIABLE, is_test_run
@@ -28,6 +31,17 @@ _IN_TEST: Final = (
     "this process runs tests, and its calls must not reach a server that happens to run: record and run them with "
     "`with peercron.testing.InlineCalls():`, or name a cluster in PEERCRON_ADDR"
 )
+
+
+class _Last(NamedTuple):
+    """The last connection with a socket, and what has led to it."""
+
+    choice: object
+    socket: HostSocket
+    connection: Connection
+
+
+_last: _Last | None = None
 
 
 def request(
@@ -65,18 +79,37 @@ def _send_when_started(send: Callable[[Connection], Answer], path: str, timeout_
         raise ConfigError([Problem("enqueue", _IN_TEST)])
     began_s = ready_s = clock.monotonic()
     while True:
-        location = _given_location(given) if given else application.locate()
+        if (kept := kept_connection()) is not None:
+            location = Location(tuple(kept.addresses))
+        else:
+            location = _given_location(given) if given else application.locate()
         if location.is_starting and clock.monotonic() < began_s + START_S:
             ready_s = clock.monotonic()
         else:
             try:
-                answer = send(connect(location, timeout_s))
+                answer = send(replace(kept, timeout_s=timeout_s) if kept else connect(location, timeout_s))
             except Unreachable:  # the request had no effect, and the node may be restarting
                 if not location.addresses or clock.monotonic() >= ready_s + timeout_s:
                     raise
             else:
                 return answer.json if answer.body else None
         Event().wait(POLL_S)
+
+
+def kept_connection() -> Connection | None:
+    """Return the last connection if its node still serves this program on its socket. This opens no file."""
+    if (last := _last) is None or last.choice != _choice() or not _may_use_socket():
+        return None
+    return last.connection if last.socket.has_same_record() and last.socket.is_connected() else None
+
+
+def _choice() -> object:
+    return application.choice(), os.environ.get("PEERCRON_CACERT")
+
+
+def _may_use_socket() -> bool:
+    """Return False for a caller with an address or a token, which must get only what the token allows."""
+    return not any(map(os.environ.get, ("PEERCRON_ADDR", "PEERCRON_URL", "PEERCRON_TOKEN", "PEERCRON_TOKEN_FILE")))
 
 
 def _is_chosen() -> bool:
@@ -104,6 +137,18 @@ def connect(location: Location, timeout_s: float) -> Connection:
     # Another host may have died without closing its connections. A write would then have an unknown outcome.
     links = OWN_LINKS if urls[0].startswith("http://127.0.0.1:") and len(urls) == 1 else None
     ca_file = os.environ.get("PEERCRON_CACERT") or location.ca_file or None
-    return Connection(
-        urls, timeout_s, token, ca_file, links=links, headers=guess_headers() if location.is_guess else {}
-    )
+    headers = guess_headers() if location.is_guess else {}
+    connection = Connection(urls, timeout_s, token, ca_file, links=links, headers=headers)
+    if location.socket_folder is not None and _may_use_socket():
+        _keep(connection, location.socket_folder, location.pin)
+    return connection
+
+
+def _keep(connection: Connection, folder: Path, pin: str) -> None:
+    """Give the connection the socket in this folder, and keep both for later requests."""
+    global _last  # noqa: PLW0603 - `enqueue` gets no handle of the node
+    last = _last
+    is_known = last is not None and last.socket.folder == folder and last.socket.has_same_record()
+    connection.host_socket = socket = last.socket if last and is_known else HostSocket(folder)
+    # A root credential expires, and only a request over HTTP needs one.
+    _last = _Last(_choice(), socket, replace(connection, token=lambda: pins.or_pin(credential_in(folder), pin)))

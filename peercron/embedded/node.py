@@ -27,6 +27,7 @@ from peercron.clock import SystemClock
 from peercron.core import rules
 from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, url_scheme, worker_urls
 from peercron.errors import ConfigError, PeercronError, Problem
+from peercron.formats.api.caller_headers import MINIMAL
 from peercron.jobs import AnyJob, Job, registry
 from peercron.system.host.systems import is_linux, require_linux
 from peercron.system.net.address import beside
@@ -305,7 +306,7 @@ class Node:
             return "the node has not started yet; the application's log says why"
         try:
             connection = own_cluster.connect(location, timeout_s)
-            status = connection.request("GET", "/v1/status").json
+            status = connection.request("GET", "/v1/status", headers=MINIMAL).json
         except PeercronError as error:
             return str(error)
         if status["leader"] is None:

@@ -65,9 +65,10 @@ class Parameters:
     def __init__(self, function: Run, params: Sequence[object] = (), element: str | None = None) -> None:
         self._function, self._name = function, function.__name__
         try:
-            self._all = list(signature_of(function).parameters.values())
+            signature = signature_of(function)
+            self._all, self._returns = list(signature.parameters.values()), signature.return_annotation
         except (TypeError, ValueError):  # a function in C may have no signature: pass it the context
-            self._all = [Parameter("ctx", Parameter.POSITIONAL_ONLY)]
+            self._all, self._returns = [Parameter("ctx", Parameter.POSITIONAL_ONLY)], Parameter.empty
         #: The parameters that take arguments.
         self._open = {each.name: each for each in self._all if not _is_context(each)}
         self._positional = [each for each in self._open.values() if each.kind in _BY_POSITION]
@@ -81,6 +82,8 @@ class Parameters:
         self._warned_of_text: set[str] = set()
         self._outer = _outer_kinds(function)
         self._defaults: Defaults | None = None
+        #: The id of an annotation -> the annotation, which may be unhashable, and the type that it means.
+        self._types: dict[int, tuple[object, Any]] = {}
 
     def has_required(self) -> bool:
         """Return whether a plain call of the function needs an argument."""
@@ -108,11 +111,7 @@ class Parameters:
 
     def result_type(self) -> Any:
         """Return the type that the function is annotated to return. `object` stands for any type."""
-        try:
-            hint = signature_of(self._function).return_annotation
-        except (TypeError, ValueError):
-            return object
-        return object if hint is Parameter.empty else self._evaluated(hint)
+        return object if self._returns is Parameter.empty else self._evaluated(self._returns)
 
     # When a call is put.
 
@@ -436,7 +435,12 @@ class Parameters:
     def _evaluated(self, annotation: object) -> Any:
         if type(annotation) is type:
             return annotation
-        return evaluated(annotation, getattr(inspect.unwrap(self._function), "__globals__", {}))
+        if (known := self._types.get(id(annotation))) is not None:
+            return known[1]
+        kind = evaluated(annotation, getattr(inspect.unwrap(self._function), "__globals__", {}))
+        if kind is not object:  # an unknown name may be defined later
+            self._types[id(annotation)] = annotation, kind
+        return kind
 
 
 def _like_default(value: object, default: object, name: str, *, is_call: bool, is_text: bool) -> object:

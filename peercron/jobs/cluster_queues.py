@@ -22,6 +22,7 @@ from peercron.client.request_encoding import Request, format_duration, name_path
 from peercron.clock import Clock, SystemClock
 from peercron.core.names import Implied, short_name
 from peercron.errors import Busy, JobNotFound, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
+from peercron.formats.api.caller_headers import MINIMAL
 from peercron.jobs.hooks import headers_json
 from peercron.jobs.interfaces import PENDING, Options, Put
 from peercron.jobs.name_clashes import Consumer, check_callee, target_of
@@ -102,7 +103,7 @@ class ClusterQueues:
             return own_cluster.request_under(rule, Request("POST", path, body, headers=headers))
 
         answer = self._repeat(send, now_s + RETRY_S, rule)
-        if not is_recent:
+        if not is_recent and rule.is_recognized:  # a node that has just started may have told too low a level
             self._progress, self._progress_until_s = rule.progress, now_s + PROGRESS_KEPT_S
         return answer
 
@@ -121,7 +122,8 @@ class ClusterQueues:
         until_s = self._clock.monotonic() + RETRY_S
         name = short_name(key) if isinstance(key, Implied) else key
         try:
-            job = self._repeat(partial(_request_for_call, "GET", f"/v1/jobs/{quote(name, safe='')}"), until_s)
+            path = f"/v1/jobs/{quote(name, safe='')}"
+            job = self._repeat(partial(_request_for_call, "GET", path, headers=MINIMAL), until_s)
         except (JobNotFound, Refused) as refused:
             if refused.code != "not_found":
                 raise

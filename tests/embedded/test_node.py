@@ -154,7 +154,7 @@ async def test_ready_waits_for_the_founders_of_a_new_cluster_and_then_names_the_
     """Until then the cluster refuses calls. A member that joins later, or an invited one, delays nothing."""
     members = [{"name": "a", "level": 4}, {"name": "b", "level": level_of_b}, {"name": "c", "state": "invited"}]
     answer = SimpleNamespace(json={"leader": "a", "level": level, "members": members})
-    monkeypatch.setattr(own_cluster, "connect", lambda *_: SimpleNamespace(request=lambda *_: answer))
+    monkeypatch.setattr(own_cluster, "connect", lambda *_: SimpleNamespace(request=lambda *_, **__: answer))
     node = peercron.Node(beside(REFUSING, -HTTP_OFFSET), enabled=False)
     await node.ready(0.01)
     warning = "the new cluster takes no calls yet: start the founders that have not joined: b"
@@ -163,7 +163,7 @@ async def test_ready_waits_for_the_founders_of_a_new_cluster_and_then_names_the_
         waiting = asyncio.create_task(node.ready())
         asked = []
         monkeypatch.setattr(
-            own_cluster, "connect", lambda *_: asked.append(1) or SimpleNamespace(request=lambda *_: answer)
+            own_cluster, "connect", lambda *_: asked.append(1) or SimpleNamespace(request=lambda *_, **__: answer)
         )
         await until(lambda: len(asked) > 1)
         assert not waiting.done()

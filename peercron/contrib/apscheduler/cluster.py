@@ -13,6 +13,7 @@ from peercron.contrib.apscheduler.identity import function_text, printable
 from peercron.contrib.apscheduler.slots import to_ms
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX
 from peercron.errors import Unreachable
+from peercron.formats.api.caller_headers import MINIMAL
 
 if TYPE_CHECKING:
     from peercron.formats.api.application_jobs import ApplicationJob, Changes
@@ -57,7 +58,7 @@ class Cluster:
             start_if_down()
         if self.borrowed is not None and not self.borrowed.runs():  # another node may have its port now
             raise Unreachable("the node of the application does not run")
-        return own_cluster.request(method, path, body, params=params or None, again=again)
+        return own_cluster.request(method, path, body, params=params or None, headers=MINIMAL, again=again)
 
     def send(self, action: str, name: str, body: Mapping[str, object], *, again: bool = True) -> Any:
         """Declare, withdraw or claim the job with this name."""

@@ -9,15 +9,21 @@ import socket
 from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from peercron.client.launcher import node_socket
 from peercron.client.launcher.node_socket import BACKLOG, LINE_BYTES_MAX
 from peercron.client.launcher.node_spec import Identity, NodeSpec, reason_to_replace
+from peercron.client.launcher.request_frames import OPENING, PROTOCOL
 from peercron.daemon.signals import Signals
 from peercron.execution.attached import messages
 from peercron.execution.attached.messages import Message
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
+
+if TYPE_CHECKING:
+    from peercron.clock import Clock
+    from peercron.embedded.host_node.request_connections import RequestConnections
+    from peercron.node.port import NodePort
 
 #: How long the node waits for a successor of its last process, if that was a server's worker.
 LINGER_S: Final = 15.0
@@ -73,6 +79,7 @@ class Connections:
         self._received, self._attached = received, attached
         self._loop = asyncio.get_running_loop()
         self._server: asyncio.Server | None = None
+        self._requests: RequestConnections | None = None
         #: The oldest connection comes first.
         self._processes: list[_Process] = []
         #: The last process, which waits for the end of the node.
@@ -88,8 +95,17 @@ class Connections:
         self._server = await asyncio.start_server(self._serve, sock=listener, limit=LINE_BYTES_MAX, backlog=BACKLOG)
         self._end_after(LINGER_S)
 
+    def serve_requests(self, node: NodePort, clock: Clock) -> int:
+        """Answer requests on the socket from now on. Returns the `socket_protocol` for the node's record."""
+        from peercron.embedded.host_node.request_connections import RequestConnections  # it needs the node's modules
+
+        self._requests = RequestConnections(node, clock)
+        return PROTOCOL
+
     def stop_listening(self) -> None:
-        """Refuse further processes. They start the next node when this one has ended."""
+        """Refuse further processes and requests. The processes start the next node when this one has ended."""
+        if self._requests is not None:
+            self._requests.close()
         if self._server is not None:
             self._server.close()
             self._server = None
@@ -143,9 +159,13 @@ class Connections:
         try:
             pid, uid = node_socket.peer_of(writer.get_extra_info("socket"))
             if uid in (os.geteuid(), 0) and (line := await reader.readline()):
-                if not isinstance(hello := messages.decode(line), messages.Hello):
+                if line == OPENING:
+                    if self._requests is not None:
+                        await self._requests.serve(reader, writer)
+                elif isinstance(hello := messages.decode(line), messages.Hello):
+                    await self._greet(pid, hello, reader, writer)
+                else:
                     raise ValueError("the first message must be `hello`")
-                await self._greet(pid, hello, reader, writer)
         except (ValueError, KeyError, TypeError) as error:
             log.warning("process_disconnected", extra={"reason": f"it sent an invalid message: {error!r}"})
         except (OSError, asyncio.CancelledError):  # asyncio would log a cancelled task as an error
