@@ -248,7 +248,8 @@ class HostNode:
         voters = asyncio.create_task(self._start_voters_as_they_come_free())
         try:
             node_for_calls.remember(self._folder, self._spec)
-            self._publish(self._record, serves=True)
+            protocol = self._connections.serve_requests(running.api, running.node.clock)
+            self._publish(replace(self._record, socket_protocol=protocol), serves=True)
             if self._spec["is_one_host"]:
                 await Migration(running.node, self._claims, self._others, self._run_voter).run()
                 for address in self._voters.values():
