@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import gc
 import importlib
 import logging
@@ -25,6 +26,9 @@ TESTS = Path(__file__).parent
 LOG_DEPTH_MAX = 5
 
 separate_the_streams()
+
+# With PYTHONDONTWRITEBYTECODE, `doctor` would have one finding more in each test.
+compileall.compile_file(TESTS.parent / "peercron/daemon/doctor/bytecode.py", quiet=2)
 
 # Each run tries the same examples. A single example has no time limit, because the machine may be busy.
 hypothesis.settings.register_profile("repeatable", deadline=None, derandomize=True)

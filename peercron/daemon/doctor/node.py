@@ -14,6 +14,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.service_steps import SEE_DATA_DIR, SEE_LOG, Action, ServiceStep, advised, change_setting
 from peercron.daemon.doctor.backups import backup_findings
+from peercron.daemon.doctor.bytecode import bytecode_findings
 from peercron.daemon.doctor.clock import clock_findings
 from peercron.daemon.doctor.disk import disk_findings
 from peercron.daemon.doctor.logged_warnings import RECENT_MS, logged_findings, still_open
@@ -87,6 +88,7 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
         advice = "check its CPU load and its disk, or move leadership: peercron member transfer"
         yield critical("planner_overdue", where, what, advice)
     yield from _settings(where, node)
+    yield from bytecode_findings(where)
     yield from _users_of_jobs(where, node)
     yield from of_workers_beside_member(node.state, where, own_account())
     yield from _mail(where, node)
