@@ -13,12 +13,12 @@ import peercron
 from benchmarks.applications.caller import CONCURRENCY, RESULT_S
 
 
-@peercron.job(concurrency={"per_job": CONCURRENCY})
+@peercron.job(concurrency={"per_job": CONCURRENCY, "per_node": CONCURRENCY})
 def plain(x: int, y: int) -> int:
     return x + y
 
 
-@peercron.job(concurrency={"per_job": CONCURRENCY}, timeout="1m")
+@peercron.job(concurrency={"per_job": CONCURRENCY, "per_node": CONCURRENCY}, timeout="1m")
 def with_timeout(x: int, y: int) -> int:
     return x + y
 

@@ -5,26 +5,22 @@
 Each trial starts Uvicorn with an empty data directory. The processor time is that of all its processes, until all
 workers have started and the job has run. Memory and processes are counted a few seconds later.
 
-peercron adds two processes: the node and its guardian. PSS is lower while other Python processes share the libraries.
+peercron adds one process, the node. PSS is lower while other Python processes share the libraries.
 """
 
 from __future__ import annotations
 
 import argparse
-import ctypes
-import os
-import signal
 import statistics
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from benchmarks.support.cluster import BenchmarkFailed, free_peers, free_ports, temporary_folder
-from benchmarks.support.process_usage import cpu_s, ended_children_cpu_s, memory_mib, with_descendants
+from benchmarks.applications.programs import PATIENCE_S, Programs, adopt_orphans, processes, programs_of, wait_until
+from benchmarks.support.cluster import free_peers, free_ports
+from benchmarks.support.process_usage import cpu_s, ended_children_cpu_s, memory_mib
 from benchmarks.support.report import hand_over, markdown_table
 
 #: Value of BENCHMARK_SCHEDULER -> its name in the table. The first one is the baseline.
@@ -35,68 +31,33 @@ SCHEDULERS: Final = {
 }
 APPLICATION: Final = "benchmarks.applications.fastapi_with_one_job:app"
 #: The targets: memory and processes beyond those of APScheduler, and the processor time with one worker.
-HOST_MIB, WORKER_MIB, PROCESSES, CPU_S = 65, 2, 2, 2.2
+HOST_MIB, WORKER_MIB, PROCESSES, CPU_S = 65, 2, 1, 2.2
 #: Time from the first run until memory is read.
 SETTLE_S: Final = 3.0
-#: Timeout of the start and of the end, and the pause between two checks.
-PATIENCE_S, POLL_S = 120.0, 0.02
-PR_SET_CHILD_SUBREAPER: Final = 36
 
 
 class Footprint(NamedTuple):
     pss_mib: float
     processes: float
     cpu_s: float
+    anonymous_mib: float = 0.0
 
 
-def processes() -> list[int]:
-    """Return the ids of all processes of the application. Its orphans are children of this process."""
-    with suppress(OSError):  # a process has ended meanwhile
-        return with_descendants(os.getpid())[1:]
-    return processes()
-
-
-def wait_until(condition: Callable[[], object], subject: str) -> None:
-    until_s = time.monotonic() + PATIENCE_S
-    while not condition():
-        if time.monotonic() > until_s:
-            raise BenchmarkFailed(f"waited {PATIENCE_S:.0f} s for {subject}")
-        time.sleep(POLL_S)
-
-
-def reap() -> bool:
-    """Collect the children that have ended. Return True if none is left."""
-    try:
-        while os.waitpid(-1, os.WNOHANG)[0]:
-            pass
-    except ChildProcessError:
-        return True
-    return False
-
-
-def trial(scheduler: str, workers: int, folder: Path, *, details: bool) -> Footprint:
+def trial(scheduler: str, workers: int, programs: Programs, *, details: bool = False) -> Footprint:
+    folder = programs.folder
     command = [sys.executable, "-m", "uvicorn", APPLICATION, "--workers", str(workers), "--port", str(free_ports(1)[0])]
     command += ["--log-level", "warning", "--timeout-worker-healthcheck", str(round(PATIENCE_S))]
-    environ = {"BENCHMARK_SCHEDULER": scheduler, "BENCHMARK_FOLDER": str(folder), "BENCHMARK_PEERS": free_peers(1)[0]}
-    with (folder / "log").open("wb") as log:
-        server = subprocess.Popen(command, env=os.environ | environ, stdout=log, stderr=log)
-    try:
-        wait_until(lambda: (folder / "ran").exists() and len([*folder.glob("*.worker")]) == workers, "the first run")
-        used_s = {pid: cpu_s(pid) + ended_children_cpu_s(pid) for pid in processes()}
-        time.sleep(SETTLE_S)
-        pss_mib = {pid: memory_mib(pid, "Pss") for pid in processes() if command_of(pid)}
-        for pid in pss_mib if details else ():
-            print(f"  {pss_mib[pid]:5.1f} MiB {used_s.get(pid, 0):5.2f} s  {command_of(pid)[:80]}", flush=True)
-        return Footprint(sum(pss_mib.values()), len(pss_mib), sum(used_s.values()))
-    except BenchmarkFailed:
-        sys.stderr.write((folder / "log").read_text(encoding="utf-8"))
-        raise
-    finally:
-        for pid in processes():  # the node would wait 15 s for a new worker
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-        server.wait()
-        wait_until(reap, "the end of the application")
+    programs.environ |= {"BENCHMARK_SCHEDULER": scheduler, "BENCHMARK_FOLDER": str(folder)}
+    programs.environ["BENCHMARK_PEERS"] = free_peers(1)[0]
+    programs.start("server", *command)
+    wait_until(lambda: (folder / "ran").exists() and len([*folder.glob("*.worker")]) == workers, "the first run")
+    used_s = {pid: cpu_s(pid) + ended_children_cpu_s(pid) for pid in processes()}
+    time.sleep(SETTLE_S)
+    pss_mib = {pid: memory_mib(pid, "Pss") for pid in processes() if command_of(pid)}
+    anonymous_mib = sum(memory_mib(pid, "Anonymous") for pid in pss_mib)
+    for pid in pss_mib if details else ():
+        print(f"  {pss_mib[pid]:5.1f} MiB {used_s.get(pid, 0):5.2f} s  {command_of(pid)[:80]}", flush=True)
+    return Footprint(sum(pss_mib.values()), len(pss_mib), sum(used_s.values()), anonymous_mib)
 
 
 def command_of(pid: int) -> str:
@@ -127,16 +88,15 @@ def main() -> None:
     parser.add_argument("--workers", type=int, nargs="+", default=[1, 4], help="numbers of Uvicorn's workers")
     parser.add_argument("--details", action="store_true", help="print the figures of each process")
     options = parser.parse_args()
-    if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0):
-        raise BenchmarkFailed("cannot adopt the orphans of the application, so they would not be counted")
+    adopt_orphans()
     table = [["workers", "scheduler", "PSS, MiB", "processes", "CPU s to the first job"]]
     figures = []
     for workers in options.workers:
         found: dict[str, list[Footprint]] = {scheduler: [] for scheduler in SCHEDULERS}
         for _ in range(options.trials):  # in turns, so that the load of the machine affects all alike
             for scheduler, trials in found.items():
-                with temporary_folder() as folder:
-                    trials.append(trial(scheduler, workers, folder, details=options.details))
+                with programs_of() as programs:
+                    trials.append(trial(scheduler, workers, programs, details=options.details))
         table += rows(workers, {scheduler: median(trials) for scheduler, trials in found.items()})
         figures += [{"workers": workers, "scheduler": SCHEDULERS[n]} | median(found[n])._asdict() for n in found]
     print(markdown_table(table))

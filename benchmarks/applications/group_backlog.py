@@ -9,7 +9,6 @@ their processes. While they go on, calls of other groups are timed from `enqueue
 from __future__ import annotations
 
 import argparse
-import ctypes
 import os
 import statistics
 import sys
@@ -19,8 +18,7 @@ from contextlib import chdir
 from typing import Final
 
 from benchmarks.applications.called_in_groups import sync_account
-from benchmarks.applications.calls_beside_celery import Programs
-from benchmarks.applications.footprint import PR_SET_CHILD_SUBREAPER, processes, wait_until
+from benchmarks.applications.programs import Programs, adopt_orphans, processes, wait_until
 from benchmarks.support.cluster import BenchmarkFailed, free_peers, temporary_folder
 from benchmarks.support.process_usage import cpu_s
 from benchmarks.support.report import markdown_table
@@ -80,8 +78,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--backlogs", type=int, nargs="+", default=[1_000, 10_000], help="waiting calls of each row")
     options = parser.parse_args()
-    if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0):
-        raise BenchmarkFailed("cannot adopt the orphans of the application, so they would not be counted")
+    adopt_orphans()
     os.environ.pop("PEERCRON_ADDR", None)  # it would send the calls to another cluster
     head = ["waiting calls", "other group, median ms", "longest, ms", "processor ms for each start", "starts a second"]
     print(markdown_table([head, *map(trial, options.backlogs)]))

@@ -9,6 +9,7 @@ death      After SIGKILL: writes and new slots, the takeover of a standby, and t
            between two new clusters, because a node that has hung before has a longer lease. The runs are about a
            second old when their node dies, which is the leader in every second trial. The time counts until the next
            attempt writes its first line. Only two trials have the run with defaults.
+lateness   From a slot to its command, as in `benchmarks.throughput.command_start_latency`. The checkouts take turns.
 start      A run on all workers of `benchmarks.scale.workers`. Each checkout runs its own voters and workers, one
            checkout after the other. The last run has a long script, and gives the size of a snapshot.
            The snapshot is compressed, and the script is random text. This part needs a whole checkout, not a wheel.
@@ -51,18 +52,19 @@ from benchmarks.support.cluster import (
     wait_until_ready,
 )
 from benchmarks.support.process_usage import core_percents, cpu_s, memory_mib, with_descendants
-from benchmarks.support.report import hand_over, markdown_table
-from benchmarks.throughput import job_burst
+from benchmarks.support.report import hand_over, markdown_table, percentile
+from benchmarks.throughput import command_start_latency, job_burst
 from benchmarks.throughput.slot_lag import FrequentJobs
 
 #: Part -> the number of its jobs, and what they are.
 BURSTS = {"burst": (3_000, "commands"), "outputs": (3_000, "commands that print"), "http": (10_000, "HTTP calls")}
-PARTS = ("idle", "failover", "death", "start", *BURSTS)
+PARTS = ("idle", "failover", "death", "lateness", "start", *BURSTS)
 #: Ends the title of a row whose samples were taken in pairs.
 PER_RUN = "CPU ms per run"
 AFTER_BURST_S = 40.0
 SETTLE_S = 3.0
 IDLE_S = 20.0
+LATENESS_RATE, LATENESS_S = 9, 15
 PACE_S = 0.002
 SCRIPT_BYTES = 30_000
 #: Title of a row -> the keys of a job whose node is killed.
@@ -130,6 +132,15 @@ async def measure_death(clusters: list[Peercron], columns: list[Samples], trials
             await wait_until_ready(cluster)
 
 
+async def measure_lateness(checkout: Path, samples: Samples) -> None:
+    found = command_start_latency.Figures()
+    await command_start_latency.measure_peercron(found, LATENESS_RATE, LATENESS_S, 0, checkout)
+    if found.missing:
+        raise BenchmarkFailed(f"{found.missing} slots got no process with {checkout}")
+    samples["lateness of a start, median, ms"].append(median(found.lateness_ms))
+    samples["lateness of a start, 99 %, ms"].append(percentile(found.lateness_ms, 99))
+
+
 async def measure_start(folder: Path, checkout: Path, samples: Samples, *, size: int, runs: int) -> None:
     async with cluster_and_fleet(folder, size, checkout) as (cluster, fleet):
         await fleet.start()
@@ -173,6 +184,9 @@ async def measure(folder: Path, options: argparse.Namespace) -> list[Samples]:
     if "death" in parts:
         async with plain_clusters(folder / "death", checkouts) as clusters:
             await measure_death(clusters, columns, options.trials)
+    for _ in range(options.runs if "lateness" in parts else 0):
+        for checkout, samples in zip(checkouts, columns, strict=True):
+            await measure_lateness(checkout, samples)
     if "start" in parts:
         for at, (checkout, samples) in enumerate(zip(checkouts, columns, strict=True)):
             await measure_start(folder / f"fleet-{at}", checkout, samples, size=options.workers, runs=options.runs)
@@ -201,7 +215,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--only", choices=PARTS, action="append", help="repeatable (all)")
     parser.add_argument("--workers", type=int, default=2_000, metavar="N", help="number of workers (2,000)")
     parser.add_argument(
-        "--runs", type=int, default=3, metavar="N", help="number of runs on all workers, and of bursts (3)"
+        "--runs", type=int, default=3, metavar="N", help="number of runs on all workers, of bursts and of rounds (3)"
     )
     parser.add_argument("--trials", type=int, default=10, metavar="N", help="number of failovers of each kind (10)")
     parser.add_argument("--jobs", type=int, metavar="N", help="size of each burst (3,000 commands, 10,000 HTTP calls)")

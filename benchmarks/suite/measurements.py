@@ -78,6 +78,15 @@ MEASUREMENTS: Final = (
     _beside_release("failover", "--trials 20", "--trials 1", 210),
     _beside_release("death", "--trials 6", "--trials 1", 230),
     _beside_release("idle", "", "", 30),
+    _beside_release("lateness", "--runs 2", "--runs 1", 110),
+    Measurement(
+        "release-weight",
+        "benchmarks.applications.weight {release}",
+        "--trials 5",
+        "--trials 1 --seconds 1",
+        260,
+        (_wheel, *map(package, ("fastapi", "uvicorn", "apscheduler"))),
+    ),
     Measurement("failover", _FAILOVER, "--trials 20", "--trials 1", 240),
     Measurement("failover-busy", f"{_FAILOVER} --signals KILL,STOP --jobs 0", "--trials 10 --busy", "--trials 1", 70),
     Measurement(
@@ -126,11 +135,11 @@ MEASUREMENTS: Final = (
     ),
     Measurement(
         "celery",
-        "benchmarks.applications.calls_beside_celery",
+        "benchmarks.applications.calls_beside_celery --release {release}",
         "--trials 2 --calls 300",
         "--trials 1 --calls 100",
-        90,
-        (program("redis-server", "apt-get install redis-server"), package("celery"), package("redis")),
+        130,
+        (_wheel, program("redis-server", "apt-get install redis-server"), package("celery"), package("redis")),
     ),
     Measurement("workers", "benchmarks.scale.workers", "", "--workers 12", 180, (package("trustme"),)),
 )

@@ -198,7 +198,7 @@ def _release(figures: Figures, *, before: str, this: str) -> Iterator[str]:
         " A run with defaults waits for its [`lost_after`](guarantees.md#when-a-host-dies), in case its node returns."
     )
     rows = []
-    for part in ("http", "burst", "failover", "death", "idle"):
+    for part in ("http", "burst", "failover", "death", "idle", "lateness", "weight"):
         for title, row in figures[f"release-{part}"].items():
             if any(row["before"] + row["this"]):  # a count of faults needs a row only if there were some
                 ratio = "" if row["ratio"] is None else f"{row['ratio']:.2f}"
@@ -231,9 +231,10 @@ def _application(figures: Figures) -> Iterator[str]:
     yield "CPU for a call that adds two numbers: with one node, and with a Redis that syncs each write."
     rows = []
     for row in figures["celery"]:
-        celery, own = (median(sum(times.values()) for times in row[name]) for name in ("celery", "peercron"))
-        rows.append([row["function"], row["at_once"], celery, own, own / celery])
-    yield _table(["function", "calls at once", "Celery, ms", "peercron, ms", "ratio"], rows)
+        systems = ("celery", "peercron", "before")
+        celery, own, before = (median(sum(times.values()) for times in row[name]) for name in systems)
+        rows.append([row["function"], row["at_once"], celery, own, own / celery, own / before])
+    yield _table(["function", "calls at once", "Celery, ms", "peercron, ms", "ratio", "of the release before"], rows)
 
 
 def _workers(figures: Figures) -> Iterator[str]:

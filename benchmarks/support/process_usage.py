@@ -27,7 +27,7 @@ def ended_children_cpu_s(pid: int) -> float:
 
 
 def memory_mib(pid: int, kind: str) -> float:
-    """Return "Rss", or "Pss", which divides each shared page among the processes that have it."""
+    """Return "Rss", "Anonymous", or "Pss", which divides each shared page among the processes that have it."""
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii").splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith(f"{kind}:")) / 1024
 
@@ -36,3 +36,9 @@ def with_descendants(pid: int) -> list[int]:
     files = Path(f"/proc/{pid}/task").glob("*/children")
     children = [int(child) for file in files for child in file.read_text(encoding="ascii").split()]
     return [pid, *(each for child in children for each in with_descendants(child))]
+
+
+def wake_ups(pid: int) -> int:
+    """Return how often the threads of a process have gone to sleep, and so were woken again."""
+    lines = (line for file in Path(f"/proc/{pid}/task").glob("*/status") for line in file.read_bytes().splitlines())
+    return sum(int(line.split()[1]) for line in lines if line.startswith(b"voluntary_ctxt_switches"))

@@ -140,10 +140,10 @@ async def observe(figures: Figures, files: Sequence[Path], roots: Sequence[int],
         figures.missing += missing
 
 
-async def measure_peercron(figures: Figures, rate: int, seconds: int, busy: int) -> None:
+async def measure_peercron(figures: Figures, rate: int, seconds: int, busy: int, checkout: Path | None = None) -> None:
     with temporary_folder() as folder:
         files = [folder / f"job-{n}" for n in range(rate)]
-        cluster = Peercron(folder)
+        cluster = Peercron(folder, checkout=checkout)
         try:
             leader = await start_nodes(cluster)
             job: dict[str, Any] = {"every": "1s", "overlap": "allow", "cwd": "/"}

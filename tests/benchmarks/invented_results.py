@@ -22,6 +22,8 @@ FIGURES = {
     "release-burst": {"elections": {"before": [0], "this": [2], "ratio": None}},
     "release-failover": _halved(30.0, "write gap"),
     "release-death": _halved(1500.0, "a young run with defaults moves, ms", 'a run with lost_after = "0s" moves, ms'),
+    "release-lateness": _halved(20.0, "lateness"),
+    "release-weight": _halved(40.0, "memory"),
     "release-idle": _halved(
         2.0, "idle node with its guardian, MiB resident", "idle follower, % of a core", "idle leader, % of a core"
     ),
@@ -39,7 +41,15 @@ FIGURES = {
     "steady-command": _STEADY,
     "etcd": {"client-put-64": {"peercron": [100.0], "etcd": [200.0]}},
     "application": [{"scheduler": "APScheduler", "workers": 1, "pss_mib": 10.0, "processes": 1, "cpu_s": 1.0}],
-    "celery": [{"function": "plain", "at_once": 1, "celery": [{"a": 1.0, "b": 1.0}], "peercron": [{"a": 6.0}]}],
+    "celery": [
+        {
+            "function": "plain",
+            "at_once": 1,
+            "celery": [{"a": 1.0, "b": 1.0}],
+            "peercron": [{"a": 6.0}],
+            "before": [{"a": 8.0}],
+        }
+    ],
     "workers": {"2000": dict.fromkeys(WORKER_ROWS, 1.0)},
 }
 ORIGIN = Origin(code="abc", version="7.1", release_before="7.0", machine="an abacus", tiny=False)
