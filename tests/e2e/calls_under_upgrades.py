@@ -107,7 +107,7 @@ def violations(events: Events) -> list[str]:
 
 def is_drained(app: App) -> bool:
     queues = (app.get("/v1/queues") or {}).get("queues")
-    return bool(queues) and not any(queue[key] for queue in queues for key in ("ready", "delayed", "taken", "dead"))
+    return bool(queues) and not any(queue["items"] for queue in queues)
 
 
 def run(folder: Path, *, calls: int, faults: int, seed: int) -> tuple[list[str], list[str]]:
