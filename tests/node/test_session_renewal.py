@@ -151,6 +151,7 @@ async def test_an_endless_lease_is_not_prolonged_when_its_session_has_ended() ->
     stage.led_by("b")
     async with running(stage):
         await until(lambda: stage.sessions.is_endless)
+    stage.sessions.lead()
     clock.advance(86_400)
     state.members["b"] = Member(state.members["b"].info, 1, open=False, opened_ms=0)
     stage.sessions.after_turn()
