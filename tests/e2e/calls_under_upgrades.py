@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter, defaultdict
-from contextlib import suppress
+from contextlib import redirect_stdout, suppress
 from pathlib import Path
 
 from peercron.client.node_directory import DEFAULT_FOLDER
@@ -144,7 +144,7 @@ def main() -> int:
     parser.add_argument("--calls", type=int, default=10_000)
     parser.add_argument("--faults", type=int, default=40)
     parser.add_argument("--seed", type=int, default=1)
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as folder, redirect_stdout(sys.stderr):  # the log of the application
         summary, found = run(Path(folder), **vars(parser.parse_args()))
     print(*summary, *found, f"{len(found)} violations", sep="\n")
     return int(bool(found))
