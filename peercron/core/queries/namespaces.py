@@ -36,10 +36,11 @@ def teams_of_group(state: ClusterState, group: str) -> list[str]:
 
 
 def namespaces_with_data(state: ClusterState) -> set[str]:
-    """Return the namespaces of which the state has keys, changes of keys, queues, locks or client sessions."""
+    """Return the namespaces that may have had data: those with a row, and those with keys, queues, locks or clients."""
     rows = chain(state.changes.values(), state.leases.values())
     keys = chain(state.queues, state.locks)
     return {
+        *state.namespaces,
         *state.keys,
         *state.schedulers.values(),
         *map(attrgetter("namespace"), rows),

@@ -303,3 +303,8 @@ def test_a_log_that_begins_late_knows_which_namespaces_had_data(state: ClusterSt
         data = EventLog(state.index).audit.data_changes
         data.note_earlier(namespaces_with_data(state), 5)
         assert (list(data.lost), data.floor_ms) == expected
+
+
+def test_a_team_without_data_may_have_had_some(state: ClusterState) -> None:
+    done(state, SetNamespace("shop"))  # its locks were released, or its queues removed
+    assert namespaces_with_data(state) == {"shop"}
