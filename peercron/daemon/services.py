@@ -89,7 +89,7 @@ class Services:
         self._is_needed = self._is_needed or self._needs_senders()
         if self._is_needed:
             await self._try(self._start_senders)
-        else:
+        elif all(ok for _, ok, _ in self._node.ready()):  # before that, the state may lack jobs
             self._needless_ms = now_ms
 
     async def handover(self) -> Handover | None:

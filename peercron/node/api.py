@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState, Resource
@@ -19,8 +19,6 @@ from peercron.core.reasons import words
 from peercron.errors import NoLeader, OutcomeUnknown
 from peercron.errors import Refused as RefusedError
 from peercron.execution.supervisor import application_of
-from peercron.formats.api.cluster import Status
-from peercron.formats.api.slice_mode import Slices
 from peercron.formats.wire.worker_messages import OutputPiece
 from peercron.node.application_jobs import define_declared_jobs, prepare_for_slots
 from peercron.node.history_writer import History
@@ -33,6 +31,10 @@ from peercron.system.net.address import is_loopback, split_address
 from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.units import counted
 from peercron.views.problems.problem import PlanningStop
+
+if TYPE_CHECKING:
+    from peercron.formats.api.cluster import Status
+    from peercron.formats.api.slice_mode import Slices
 
 #: A node is not ready while more than this many committed entries wait to be applied.
 BEHIND_MAX: Final = 1_000

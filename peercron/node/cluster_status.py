@@ -9,7 +9,7 @@ from __future__ import annotations
 import getpass
 import os
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, NamedTuple, overload
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, overload
 
 from peercron.consensus.clock_offsets import MovedClock
 from peercron.consensus.driver import Driver
@@ -25,8 +25,6 @@ from peercron.core.queries.nodes.late_founders import joined_member
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.core.service_steps import advised
-from peercron.formats.api.cluster import Status
-from peercron.formats.api.members import MemberState, MemberView
 from peercron.formats.service_steps import step_views
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership.last_seen import LastSeen
@@ -38,6 +36,10 @@ from peercron.views.disconnected_attempts import WORKERS_AWAITED, member_notes
 from peercron.views.json_rows import instant
 from peercron.views.problems.problem import PlanningStop
 from peercron.views.problems.state_differences import open_differences
+
+if TYPE_CHECKING:
+    from peercron.formats.api.cluster import Status
+    from peercron.formats.api.members import MemberState, MemberView
 
 #: How often the leader sends the status of all members.
 SEND_EVERY_S: Final = 2.0

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
-from peercron.formats.api.cluster import Status
-from peercron.formats.api.slice_mode import Slices
 from peercron.formats.wire.worker_messages import OutputPiece
 from peercron.node.history.audit_table import AuditGap
 from peercron.node.history.damage import Loss
@@ -23,6 +21,10 @@ from peercron.node.workers.output_uploads import OutputKeeper
 from peercron.system.config.settings import Settings
 from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.views.problems.problem import PlanningStop
+
+if TYPE_CHECKING:
+    from peercron.formats.api.cluster import Status
+    from peercron.formats.api.slice_mode import Slices
 
 
 class HistoryPort(Protocol):

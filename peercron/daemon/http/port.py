@@ -3,17 +3,26 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping
+import socket
+from collections.abc import Callable, Collection, Coroutine, Mapping
+from contextlib import suppress
 from http import HTTPStatus
-from typing import Final
+from typing import Any, Final
 
 from peercron.formats.json_encoding import encode_json
+from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import Settings
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import is_unspecified, split_address
 from peercron.system.net.host_addresses import cannot_listen, is_missing_address
 from peercron.system.net.tls.certificates import NodeCertificates
 
+#: While the server loads, a client gets an interim response this often, at most INTERIMS_MAX times. The timeout of the
+#: command line, also of earlier releases, begins anew with each. So a starved host delays the answer, but gives it.
+INTERIM_S: Final = 1.0
+INTERIMS_MAX: Final = 60
+INTERIM: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
+REQUEST_LINE_BYTES_MAX: Final = 32 * 1024
 #: Without a server, a client has this long to send its request and to read the refusal.
 REFUSAL_S: Final = 2.0
 REFUSALS_MAX: Final = 128
@@ -26,10 +35,11 @@ class HttpPort:
         self,
         settings: Settings,
         certificates: NodeCertificates | None,
-        load: Callable[[], Awaitable[None]] | None = None,
+        load: Callable[[], Coroutine[Any, Any, None]] | None = None,
     ) -> None:
         self._address, self._certificates = settings.http, certificates
         self._number = split_address(settings.http)[1]
+        self._load, self._loading = load, Tasks()
         #: The answer to each request while there is no server.
         self.refusal = ""
         self._refusals: set[_Refusal] = set()
@@ -40,7 +50,7 @@ class HttpPort:
             tls=lambda address: certificates.http_server_at(address) if certificates else None,
             admit=lambda: self._admit(),  # noqa: PLW0108
             plain_response=tls_required_response(settings.http_url) if certificates else b"",
-            prepare=load,
+            prepare=self._wait_for_server if load else None,
         )
 
     def serve(self, protocol: Callable[[], asyncio.Protocol], admit: Callable[[], bool]) -> None:
@@ -72,6 +82,19 @@ class HttpPort:
     async def close(self) -> None:
         """Stop listening. Open connections stay open."""
         await self._acceptor.close()
+        await self._loading.close()
+
+    async def _wait_for_server(self, client: socket.socket) -> None:
+        if self._load is not None and not self._loading:
+            self._loading.start(self._load())
+        for _ in range(INTERIMS_MAX):
+            await self._loading.wait(INTERIM_S)
+            if all(task.done() for task in self._loading):
+                return
+            with suppress(BlockingIOError):  # a client with TLS or HTTP/1.0 must not get it
+                if client.recv(REQUEST_LINE_BYTES_MAX, socket.MSG_PEEK).partition(b"\r\n")[0].endswith(b" HTTP/1.1"):
+                    client.send(INTERIM)
+        await self._loading.wait()
 
 
 class _Refusal(asyncio.Protocol):

@@ -9,10 +9,12 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from peercron.consensus.driver import Driver
-from peercron.formats.api.members import MemberView
+
+if TYPE_CHECKING:
+    from peercron.formats.api.members import MemberView
 
 #: The type of the messages.
 MAIL: Final = "disk"

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from peercron.core.limits import SLICE_SLOTS_SEARCHED_MAX
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import SlicePlan
 from peercron.core.schedule.slots import ScheduleError
-from peercron.formats.api import slice_mode as api
 from peercron.views.json_rows import instant
+
+if TYPE_CHECKING:
+    from peercron.formats.api import slice_mode as api
 
 
 def job_view(

@@ -10,7 +10,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.clock import Clock
 from peercron.core.limits import GAP_SLOTS_MAX, SLICE_SLOTS_SEARCHED_MAX, TIME_AHEAD_MS_MAX
@@ -25,13 +25,15 @@ from peercron.core.schedule.slots import ScheduleError
 from peercron.core.struct_rows import as_struct
 from peercron.core.timer_queue import TimerQueue
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Executor, Until
-from peercron.formats.api.slice_mode import SliceJob
 from peercron.node.proposals import Submit
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.json_view import job_view
 from peercron.node.slice_mode.reporter import SliceReporter
 from peercron.node.state_machine import StateMachine
 from peercron.system import periodic
+
+if TYPE_CHECKING:
+    from peercron.formats.api.slice_mode import SliceJob
 
 log = logging.getLogger(__name__)
 
@@ -229,7 +231,8 @@ class SliceRunner:
 
     def view(self) -> list[SliceJob]:
         """Return for each job in mode slice: its next slot here, the running slots, and the unreported results."""
-        now_ms, jobs = self._clock.wall_ms(), list[SliceJob]()
+        now_ms = self._clock.wall_ms()
+        jobs: list[SliceJob] = []
         slots_max = max(SLOTS_PER_SEARCH, SLICE_SLOTS_SEARCHED_MAX // max(1, len(self._journal.plans)))
         for uid, plan in self._journal.plans.items():
             running = [live.slot_ms for live in self._running.values() if live.uid == uid]

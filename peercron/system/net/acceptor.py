@@ -99,7 +99,7 @@ class Acceptor:
         admit: called for each new connection before anything is read. If it returns False, the connection is closed.
         failed: called with the client's IP address and the error if a TLS handshake fails.
         plain_response: the answer to a client that sends an HTTP request without TLS although TLS is required.
-        prepare: awaited before connections are accepted, once a client waits. Clients stay in the backlog meanwhile.
+        prepare: awaited with each new connection before it gets its protocol. It may raise OSError.
     """
 
     def __init__(
@@ -110,7 +110,7 @@ class Acceptor:
         admit: Callable[[], bool] = lambda: True,
         failed: Callable[[str, ssl.SSLError], None] | None = None,
         plain_response: bytes = b"",
-        prepare: Callable[[], Awaitable[None]] | None = None,
+        prepare: Callable[[socket.socket], Awaitable[None]] | None = None,
     ) -> None:
         self._protocol, self._tls, self._admit, self._failed = protocol, tls, admit, failed or _log_failure
         self._plain_response, self.prepare = plain_response, prepare
@@ -164,9 +164,6 @@ class Acceptor:
     async def _accept(self, listening: socket.socket) -> None:
         refused, in_turn = False, 0
         while True:
-            if (prepare := self.prepare) is not None:
-                await _wait_until_readable(listening)
-                await prepare()
             if len(self._opening) >= OPENING_MAX:
                 await _wait_until_readable(listening)
                 await self._make_room()
@@ -215,6 +212,9 @@ class Acceptor:
     async def _set_up(self, opening: _Opening) -> None:
         """Give the connection to its protocol. If TLS is required and the client sent HTTP, send `plain_response`."""
         with suppress(OSError):  # also TimeoutError
+            if self.prepare is not None:
+                opening.stalls_s = math.inf
+                await self.prepare(opening.accepted)
             tls = self._tls(opening.accepted.getsockname()[0])
             if tls is not None and not await self._wait_for_turn(opening):
                 return
