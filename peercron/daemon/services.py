@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 LOOK_EVERY_S: Final = 1.0
-#: After this many looks the history file is read, as its copier would. That finds a file that was deleted.
+#: After this many looks a changed history file is read, as its copier would. That finds one that was deleted.
 READ_LOOKS: Final = 5
 #: With more jobs, the second stage costs less than the looks at them.
 JOBS_MAX: Final = 2_000
@@ -65,6 +65,7 @@ class Services:
         #: Whether the last look has found a need for the second stage, and the instant of the last that has not.
         self._is_needed, self._needless_ms = False, 0
         self._looks, self._index, self._has_forks = 0, -1, False
+        self._read_marks: object = None
 
     async def start(self, *, is_lazy: bool) -> None:
         """Start the first stage if `is_lazy`, and otherwise all. Raises ConfigError and NotLoaded."""
@@ -83,9 +84,10 @@ class Services:
         if self._senders is not None:
             return
         self._looks += 1
-        if not self._looks % READ_LOOKS:
+        if not self._looks % READ_LOOKS and (marks := self._node.history.file_marks()) != self._read_marks:
             with suppress(Refused):
                 self._has_forks = bool(await self._node.history.ask(forks))
+                self._read_marks = marks
         self._is_needed = self._is_needed or self._needs_senders()
         if self._is_needed:
             await self._try(self._start_senders)

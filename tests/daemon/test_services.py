@@ -57,7 +57,7 @@ async def lazy(site):
         ({"shell": "true"}, []),
         ({"shell": "true", "mailto": "ops"}, ["tasks"]),
         ({"shell": "true", "ping": "http://127.0.0.1:1/"}, ["tasks"]),
-        ({"shell": "true", "checks": [{"name": "up", "url": "http://127.0.0.1:1/"}]}, ["tasks"]),
+        ({"shell": "true", "checks": [{"name": "up", "service": {"http": {"url": "http://127.0.0.1:1/"}}}]}, ["tasks"]),
         ({"http": {"url": "http://127.0.0.1:1/"}}, ["tasks"]),
     ],
 )

@@ -273,6 +273,7 @@ class HostNode:
 def _import_node(settings: Settings) -> None:
     """Import the modules of a node. Raises ConfigError if the file of --seed is invalid."""
     import_node(with_http=not is_lone(settings))
+    import_module("peercron.embedded.host_node.request_connections")
     if settings.seed is not None:
         import_module("peercron.daemon.seed").seed_command(settings.seed)
 
