@@ -315,9 +315,11 @@ class Driver:
 
     def _start_timer(self) -> None:
         if self.rests:
-            if self._timer is None:
-                self._timer = periodic.call_within(periodic.TICK_S, self._on_timer)
-                self._timer_due_s = self._clock.monotonic() + self._timer.when() - self._loop.time()
+            tick_s = periodic.tick_within()
+            if self._timer is None or self._timer.when() < tick_s - periodic.EARLY_S:
+                self._stop_timer()
+                self._timer = self._loop.call_at(tick_s, self._on_timer)
+                self._timer_due_s = self._clock.monotonic() + tick_s - self._loop.time()
             return
         due_s = self.replica.next_due_s()
         if self._timer is None or due_s < self._timer_due_s - 0.001 or self._timer_due_s < self._clock.monotonic():

@@ -85,14 +85,17 @@ class Proposals:
         except ProposalError as error:
             self._counters.proposals[_outcome_of(error)] += 1
             raise
-        future.add_done_callback(partial(self._count, begun_s))
+        future.add_done_callback(partial(self._ended, begun_s))
         if self._timer is None:
             self._start_timer()
         self._driver.schedule_turn()
         self.on_submit(command)
         return future
 
-    def _count(self, begun_s: float, future: asyncio.Future[Verdict]) -> None:
+    def _ended(self, begun_s: float, future: asyncio.Future[Verdict]) -> None:
+        if self._timer is not None and not len(self._proposer):  # it would wake the node for nothing
+            self._timer.cancel()
+            self._timer = None
         if future.cancelled():
             self._counters.proposals["cancelled"] += 1
         elif error := future.exception():

@@ -314,7 +314,7 @@ async def test_a_result_waits_for_a_node_that_puts_it_into_the_log(host):
 async def test_an_attempt_outlives_its_connection_and_ends_with_its_function(host, monkeypatch, caplog):
     monkeypatch.setattr(application_jobs, "CANCEL_S", 0)
     process, other = await host.attach(), await host.attach(loaded_s=0)
-    other.peer.is_leaving = True
+    other.peer.receive(messages.Leaving())
     key = host.call("blocks")
     await host.wrote(key, "waits")
     await process.jobs.stop(0)

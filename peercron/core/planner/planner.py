@@ -230,9 +230,11 @@ class Planner:
 
         It passes nothing that `plan` has to propose. Give its result to `settle`.
         """
+        return self._queues.take_after(command, lambda: self._room() > 0 and not self._is_due(now_ms))
+
+    def _is_due(self, now_ms: int) -> bool:
         due_ms = self.next_due_ms()
-        is_next = self._room() and (due_ms is None or due_ms > max(now_ms, self._state.now_ms))
-        return self._queues.take_after(command) if is_next else None
+        return due_ms is not None and due_ms <= max(now_ms, self._state.now_ms)
 
     def observe(self) -> None:
         """Examine the jobs, runs, locks and queues that have changed since the last call. `plan` calls this."""
@@ -325,7 +327,7 @@ class Planner:
     def _room(self) -> int:
         """Return how many more commands may be proposed now. At most PLANS_IN_FLIGHT_MAX may await their result."""
         under_way = (self._firing, self._placing, self._locks, self._queues, self._pauses, self._joins, self._backfills)
-        return max(0, PLANS_IN_FLIGHT_MAX - sum([len(commands) for commands in under_way]) + len(self._more_shards))
+        return max(0, PLANS_IN_FLIGHT_MAX - sum(map(len, under_way)) + len(self._more_shards))
 
     def _room_to_place(self) -> int:
         """Return how many more runs may be placed now, whether or not they share commands."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
@@ -76,11 +76,13 @@ class QueuePlanner:
             takes.sort(key=lambda take: -next_priority(self._state, self._state.jobs[take.job_uid]))
         return takes
 
-    def take_after(self, command: PutItem | AttemptFinished) -> TakeItem | None:
+    def take_after(
+        self, command: PutItem | AttemptFinished, is_next: Callable[[], bool] = lambda: True
+    ) -> TakeItem | None:
         """Return the TakeItem that `plan` would return once this command is applied. Pass its result to `settle`.
 
         The result is a guess, and `apply` refuses a wrong one. But `apply` does not know whose turn it is. So a job
-        waits for `plan` if it shares its queue, a pool, a lock or workers with others.
+        waits for `plan` if it shares its queue, a pool, a lock or workers with others, or if not `is_next()`.
         """
         state = self._state
         if isinstance(command, PutItem):
@@ -88,15 +90,15 @@ class QueuePlanner:
             job = self._only_consumer(queue) if is_ready else None
             pending = self._pending.get(job.uid, 0) if job else 0
             # Items that wait already show that the job has no capacity, which is costly to count.
-            is_due = job is not None and queue_index(state, queue).ready <= pending < free_capacity(state, job)
+            is_due = job is not None and self._ready(queue) <= pending < free_capacity(state, job)
         else:
             run = state.runs.get(command.run_id)
             frees_place = run is not None and run.delivery and command.outcome is AttemptState.SUCCEEDED
             queue = self._queue_of.get(run.job_uid, "") if run is not None and frees_place else ""
             job = self._only_consumer(queue)
             pending = self._pending.get(job.uid, 0) if job else 0
-            is_due = job is not None and pending < queue_index(state, queue).ready
-        if job is None or not is_due or pending >= TAKEN_PER_JOB_MAX:
+            is_due = job is not None and pending < self._ready(queue)
+        if job is None or not is_due or pending >= TAKEN_PER_JOB_MAX or not is_next():
             return None
         self._due.drop(job.uid)
         self._pending[job.uid] = pending + 1
@@ -124,6 +126,9 @@ class QueuePlanner:
     def __len__(self) -> int:
         """Return the number of proposed commands whose result is not known yet."""
         return sum(self._pending.values())
+
+    def _ready(self, queue: str) -> int:
+        return queue_index(self._state, queue).ready if queue in self._state.items else 0
 
     def _only_consumer(self, queue: str) -> Job | None:
         """Return the job that takes the queue's items, if only its own concurrency decides when it may."""
@@ -154,12 +159,14 @@ class QueuePlanner:
             return
         self._due.drop(uid)
         job = self._state.jobs.get(uid)
-        if job is None or job.paused:
+        if job is None or job.paused or job.definition.queue not in self._state.items:
+            return
+        index = queue_index(self._state, job.definition.queue)
+        if not index.ready and index.next_ms is None:
             return
         has_capacity, pool = bool(free_capacity(self._state, job)), job.definition.pool
         if not has_capacity and pool not in self._state.pool_ranks:
             return
-        index = queue_index(self._state, job.definition.queue)
         if index.ready and not has_capacity:
             self._held_by_pool.setdefault(pool, {})[uid] = None
         # Without capacity, a delayed item may still pass the runs that wait for the pool.

@@ -370,7 +370,7 @@ class AttachedAttempts:
                 launch=dict(launch),
                 work=work_of(attempt.spec, task, ca=self._ca, now_ms=now_ms),
                 record=str(attempt.record or ""),
-                output=str(self._outputs / f"{attempt.key}.log"),
+                output=f"{self._outputs}/{attempt.key}.log",
                 renews=self._stop_at < math.inf,
                 reads_mark=reads_mark,
             )

@@ -50,6 +50,8 @@ class AttachedProcesses:
     def __init__(self) -> None:
         #: The connected processes that have declared their jobs, the one with the newest code last.
         self.declared: list[AttachedProcess] = []
+        #: The processes that take attempts. A script leaves them to the other processes, if these have its jobs.
+        self.serving: list[AttachedProcess] = []
         #: True: the node stops, or takes no runs from its start on. So an attempt does not wait for a process.
         self.is_closed = False
         self.on_message: list[Callable[[AttachedProcess, Message], None]] = []
@@ -76,6 +78,9 @@ class AttachedProcesses:
         self.notify()
 
     def notify(self) -> None:
+        staying = [each for each in self.declared if not each.is_leaving]
+        servers = [each.declaration for each in staying if not each.is_script]
+        self.serving = [each for each in staying if not (each.is_script and _have_jobs_of(servers, each.declaration))]
         self._changed.set()
         self._changed = asyncio.Event()
         for listener in self.on_change:
@@ -84,13 +89,6 @@ class AttachedProcesses:
     async def changed(self) -> None:
         """Wait for the next change of the processes."""
         await self._changed.wait()
-
-    @property
-    def serving(self) -> list[AttachedProcess]:
-        """The processes that take attempts. A script leaves them to the other processes, if these have its jobs."""
-        staying = [each for each in self.declared if not each.is_leaving]
-        servers = [each.declaration for each in staying if not each.is_script]
-        return [each for each in staying if not (each.is_script and _have_jobs_of(servers, each.declaration))]
 
     @property
     def modules(self) -> list[str]:
@@ -105,6 +103,8 @@ class AttachedProcesses:
 
         A process that takes no attempts counts only if no other does.
         """
+        if len(self.declared) == 1:
+            return self.declared[0]
         declaring = [each for each in self.declared if _declares(each.declaration, module)] or self.declared
         candidates = [each for each in self.serving if each in declaring] or declaring
         return candidates[-1] if candidates else None
