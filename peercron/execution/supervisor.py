@@ -6,13 +6,13 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import assert_never
 
 from peercron.clock import Clock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, TcpTask
+from peercron.core.row_copies import replace
 from peercron.execution import reasons
 from peercron.execution.attached.application import Application
 from peercron.execution.attached.failures import FailureReports

@@ -54,13 +54,12 @@ class _Process:
         if not isinstance(message, messages.Forget):
             self._flush()
         elif self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(FORGET_WAIT_S, self._end_wait)
-
-    def _end_wait(self) -> None:
-        self._timer = None
-        self._flush()
+            self._timer = asyncio.get_running_loop().call_later(FORGET_WAIT_S, self._flush)
 
     def _flush(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
         unsent, self._unsent = self._unsent, b""
         if unsent and not self.writer.is_closing():
             self.writer.write(unsent)
