@@ -17,6 +17,7 @@ from peercron.client.host_socket import HostSocket
 from peercron.client.idempotency import RepeatRule
 from peercron.client.kept_links import OWN_LINKS
 from peercron.client.launcher.node_enabled import VARIABLE, is_test_run
+from peercron.client.launcher.node_for_calls import start_if_down
 from peercron.client.program_code import guess_headers
 from peercron.client.request_encoding import Request
 from peercron.clock import SystemClock
@@ -27,6 +28,8 @@ TIMEOUT_S: Final = 5.0
 STARTED: Final[WeakSet[application.Application]] = WeakSet()
 #: The requests for calls have paths with these beginnings.
 _OF_CALLS: Final = ("/v1/queues/", "/v1/jobs/")
+#: A caller with a token stays on HTTP, where it gets only what the token allows.
+_TOKENS: Final = ("PEERCRON_TOKEN", "PEERCRON_TOKEN_FILE")
 _IN_TEST: Final = (
     "this process runs tests, and its calls must not reach a server that happens to run: record and run them with "
     "`with peercron.testing.InlineCalls():`, or name a cluster in PEERCRON_ADDR"
@@ -69,47 +72,51 @@ def request(
 
 
 def request_under(rule: RepeatRule, sent: Request) -> Any:
-    """Like `request`, for a caller that calls again with the same rule while `rule.may_send` is true."""
-    return _send_when_started(lambda connection: connection.request_under(rule, sent), sent.path, TIMEOUT_S)
+    """Like `request`, for a caller that calls again with the same rule while `rule.may_send` is true.
+
+    It first starts the node of the application if that is down.
+    """
+    return _send_when_started(
+        lambda connection: connection.request_under(rule, sent), sent.path, TIMEOUT_S, starts_node=True
+    )
 
 
-def _send_when_started(send: Callable[[Connection], Answer], path: str, timeout_s: float) -> Any:
+def _send_when_started(
+    send: Callable[[Connection], Answer], path: str, timeout_s: float, *, starts_node: bool = False
+) -> Any:
     given, clock = application.addresses_of_environment(), SystemClock()
     if not given and path.startswith(_OF_CALLS) and not _is_chosen() and is_test_run():
         raise ConfigError([Problem("enqueue", _IN_TEST)])
+    if (kept := None if given else _kept_connection(timeout_s)) is None and starts_node:
+        start_if_down()
     began_s = ready_s = clock.monotonic()
     while True:
-        if (kept := kept_connection()) is not None:
-            location = Location(tuple(kept.addresses))
-        else:
-            location = _given_location(given) if given else application.locate()
+        location = (
+            _given_location(given) if given else Location(tuple(kept.addresses)) if kept else application.locate()
+        )
         if location.is_starting and clock.monotonic() < began_s + START_S:
             ready_s = clock.monotonic()
         else:
             try:
-                answer = send(replace(kept, timeout_s=timeout_s) if kept else connect(location, timeout_s))
+                answer = send(kept or connect(location, timeout_s))
             except Unreachable:  # the request had no effect, and the node may be restarting
                 if not location.addresses or clock.monotonic() >= ready_s + timeout_s:
                     raise
             else:
                 return answer.json if answer.body else None
+        kept = None
         Event().wait(POLL_S)
 
 
-def kept_connection() -> Connection | None:
+def _kept_connection(timeout_s: float) -> Connection | None:
     """Return the last connection if its node still serves this program on its socket. This opens no file."""
-    if (last := _last) is None or last.choice != _choice() or not _may_use_socket():
+    if (last := _last) is None or (last.choice, last.connection.timeout_s) != (_choice(), timeout_s):
         return None
     return last.connection if last.socket.has_same_record() and last.socket.is_connected() else None
 
 
-def _choice() -> object:
-    return application.choice(), os.environ.get("PEERCRON_CACERT")
-
-
-def _may_use_socket() -> bool:
-    """Return False for a caller with an address or a token, which must get only what the token allows."""
-    return not any(map(os.environ.get, ("PEERCRON_ADDR", "PEERCRON_URL", "PEERCRON_TOKEN", "PEERCRON_TOKEN_FILE")))
+def _choice() -> tuple[object, ...]:
+    return application.choice(), *map(os.environ.get, (*_TOKENS, "PEERCRON_CACERT"))
 
 
 def _is_chosen() -> bool:
@@ -139,7 +146,7 @@ def connect(location: Location, timeout_s: float) -> Connection:
     ca_file = os.environ.get("PEERCRON_CACERT") or location.ca_file or None
     headers = guess_headers() if location.is_guess else {}
     connection = Connection(urls, timeout_s, token, ca_file, links=links, headers=headers)
-    if location.socket_folder is not None and _may_use_socket():
+    if location.socket_folder is not None and not any(map(os.environ.get, _TOKENS)):
         _keep(connection, location.socket_folder, location.pin)
     return connection
 

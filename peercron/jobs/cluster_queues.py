@@ -97,11 +97,7 @@ class ClusterQueues:
         rule, now_s = RepeatRule("POST", path), self._clock.monotonic()
         if is_recent := now_s < self._progress_until_s:
             rule.learn(self._progress)
-
-        def send() -> Any:
-            start_if_down()
-            return own_cluster.request_under(rule, Request("POST", path, body, headers=headers))
-
+        send = partial(own_cluster.request_under, rule, Request("POST", path, body, headers=headers))
         answer = self._repeat(send, now_s + RETRY_S, rule)
         if not is_recent and rule.is_recognized:  # a node that has just started may have told too low a level
             self._progress, self._progress_until_s = rule.progress, now_s + PROGRESS_KEPT_S

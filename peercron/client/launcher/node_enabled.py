@@ -11,6 +11,7 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 from enum import Enum
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -142,5 +143,10 @@ def _flask_reloads(words: Sequence[str], environ: Mapping[str, str]) -> bool:
 
 def _program() -> str:
     """Return the name of the program, or of the package after `python -m`."""
-    path = Path(sys.argv[0]) if sys.argv else Path()
+    return _program_in(sys.argv[0] if sys.argv else "")
+
+
+@lru_cache(maxsize=1)  # each call asks for it
+def _program_in(argument: str) -> str:
+    path = Path(argument)
     return path.parent.name if path.name == "__main__.py" else path.name

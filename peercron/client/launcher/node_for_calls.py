@@ -45,11 +45,7 @@ def remember(folder: Path, spec: NodeSpec) -> None:
 
 def start_if_down() -> None:
     """Start the node if this process's application has none now. Raises ConfigError and OSError."""
-    from peercron.client.own_cluster import kept_connection  # the node imports this module, and needs no client
-
-    if application.addresses_of_environment() or kept_connection() is not None:
-        return
-    found = application.find_application()
+    found = None if application.addresses_of_environment() else application.find_application()
     if found is None or not is_linux() or not found.may_start_for_calls or is_starting(found.folder):
         return
     if why_not_attached(None) not in (None, Reason.COMMAND):  # the calls of a test must not wait for the next server
