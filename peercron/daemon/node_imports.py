@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from importlib import import_module
 
@@ -24,6 +25,7 @@ def import_node(*, with_http: bool = True) -> None:
         if with_http:
             import_module("peercron.daemon.http.app")
             import_module("peercron.daemon.seed")
+        gc.freeze()  # or the next collection would scan all modules again
 
 
 def _import_raft_library() -> None:
