@@ -6,6 +6,7 @@ A node outlives deployments, which may replace or delete its files.
 from __future__ import annotations
 
 import asyncio
+import gc
 import sys
 import threading
 from importlib import import_module, invalidate_caches
@@ -39,10 +40,15 @@ def _import(module: str) -> None:
             _require_same_releases()
             _sound = set(sys.modules) if _sound is None else _sound
             invalidate_caches()
+            gc.disable()  # its collections would find little, and stop the event loop
             import_module(module)
             _require_same_releases()
         except Exception as error:
             raise NotLoaded(f"the node cannot load its code for HTTP: {error}; {ADVICE}") from error
+        else:
+            gc.freeze()
+        finally:
+            gc.enable()
         _sound = None
 
 

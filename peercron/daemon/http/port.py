@@ -20,7 +20,7 @@ from peercron.system.net.tls.certificates import NodeCertificates
 #: While the server loads, a client gets an interim response this often, at most INTERIMS_MAX times. The timeout of the
 #: command line, also of earlier releases, begins anew with each. So a starved host delays the answer, but gives it.
 INTERIM_S: Final = 1.0
-INTERIMS_MAX: Final = 60
+INTERIMS_MAX: Final = 300
 INTERIM: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 REQUEST_LINE_BYTES_MAX: Final = 32 * 1024
 #: Without a server, a client has this long to send its request and to read the refusal.
