@@ -22,12 +22,12 @@ from peercron.client.launcher.request_frames import LENGTHS, OPENING, PROTOCOL, 
 from peercron.client.node_directory import NodeRecord, write_record
 from peercron.core.apply import message_queues
 from peercron.core.model.tokens import Scope
+from peercron.daemon.http.route_table import ROUTES
 from peercron.daemon.requests import calls, summaries
 from peercron.daemon.signals import Signals
 from peercron.embedded.host_node import request_connections
 from peercron.embedded.host_node.connections import Connections
 from peercron.errors import NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
-from peercron.formats.api import jobs as jobs_api
 from peercron.formats.api.caller_headers import MINIMAL
 from peercron.jobs.cluster_queues import ClusterQueues
 from peercron.jobs.interfaces import Options
@@ -189,7 +189,18 @@ async def test_a_short_answer_has_the_values_of_the_whole_one(host, monkeypatch)
         wanted = {"namespace": "ops", "owner": owner, "limit": 20}
         short, listed = await ask_both(host, monkeypatch, "GET", "/v1/jobs", params=wanted, headers=MINIMAL)
         assert short == {"jobs": [{"name": each["name"]} for each in listed["jobs"]], "total": total}
-    assert (summaries.GET_JOB.template, summaries.LIST_JOBS.path) == (jobs_api.GET.template, jobs_api.LIST.path)
+
+
+def test_the_short_answers_are_those_of_declared_routes():
+    declared = {(each.endpoint.id, each.endpoint.method, each.endpoint.template) for each in ROUTES}
+    assert {(each.id, each.method, each.template) for each in (*summaries.CHECKS, *summaries.ROUTES)} <= declared
+
+
+async def test_the_checks_of_the_node_fail_as_over_http(host):
+    assert [await ask("GET", path) for path in ("/livez", "/readyz")] == [None, None]
+    host.node.lives, host.node.checks = False, [("leader", False, "")]
+    assert [(await ask("GET", path, timeout_s=0.05))[0] for path in ("/livez", "/readyz")] == [Unreachable] * 2
+    assert host.over_http == []
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from functools import cache
 from http import HTTPStatus
-from importlib import import_module
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl, unquote
 
@@ -20,6 +18,7 @@ from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.model.idempotency import Once
 from peercron.core.names import DEFAULT_NAMESPACE, is_valid_name
+from peercron.daemon.requests import calls, schedulers, summaries
 from peercron.daemon.requests.body_fields import parse_json
 from peercron.daemon.requests.errors import problem_of, status_of, unexpected
 from peercron.daemon.requests.idempotency import digest_of_request, idempotency_key, idempotency_since
@@ -28,21 +27,12 @@ from peercron.daemon.requests.parser import RequestParser
 from peercron.daemon.requests.shared_limits import Usages, refusal_in_words
 from peercron.daemon.requests.token_sync import TokenSync
 from peercron.errors import PeercronError, Refused
+from peercron.first_use import lazy_pattern
 from peercron.formats.api.caller_headers import MINIMAL
 from peercron.formats.api.endpoint import PATH_PARAMETER, Endpoint
 from peercron.formats.json_encoding import encode_json
 from peercron.node.commit import TIMEOUT_S, propose, wait_applied
 from peercron.node.port import NodePort
-
-#: The beginning of a path -> the module with its routes. A node imports each at its first request.
-_MODULES: Final = {
-    "/v1/queues/": "calls",
-    "/v1/application-jobs": "schedulers",
-    "/v1/clients/": "schedulers",
-    "/v1/schedulers": "schedulers",
-    "/livez": "summaries",
-    "/readyz": "summaries",
-}
 
 
 class Sent(NamedTuple):
@@ -57,6 +47,7 @@ class Sent(NamedTuple):
 
 class _Route(NamedTuple):
     endpoint: Endpoint[Any, Any]
+    beginning: str
     path: re.Pattern[str]
     parser: RequestParser[Any]
     handler: Callable[[Request, Any], Awaitable[object]]
@@ -128,11 +119,9 @@ class _LocalRequest:
 
 def _find_route(sent: Sent, path: str, query: Mapping[str, str]) -> tuple[_Route, dict[str, str]] | None:
     """Return the route and the parameters of the path. The HTTP server explains a wrong name or parameter."""
-    module = next((name for beginning, name in _MODULES.items() if path.startswith(beginning)), None)
-    if module is None and not MINIMAL.items() <= sent.headers.items():
-        return None
-    for route in _routes_of(module or "summaries"):
-        if route.endpoint.method == sent.method and (match := route.path.fullmatch(path)):
+    for route in _WITH_SUMMARIES if MINIMAL.items() <= sent.headers.items() else _ROUTES:
+        may_match = route.endpoint.method == sent.method and path.startswith(route.beginning)
+        if may_match and (match := route.path.fullmatch(path)):
             names = {name: unquote(text) for name, text in match.groupdict().items()}
             if "namespace" in names and not (is_valid_name(names["namespace"]) and is_valid_name(names["name"])):
                 return None
@@ -140,11 +129,16 @@ def _find_route(sent: Sent, path: str, query: Mapping[str, str]) -> tuple[_Route
     return None
 
 
-@cache
-def _routes_of(module: str) -> list[_Route]:
-    routes: Routes = import_module(f"{__package__}.{module}").ROUTES
-    return [_Route(each, _pattern(each.path), RequestParser(each.takes), handler) for each, handler in routes.items()]
+def _rows(routes: Routes) -> list[_Route]:
+    def pattern(path: str) -> re.Pattern[str]:
+        return lazy_pattern(PATH_PARAMETER.sub(lambda found: f"(?P<{found[1]}>{found[2] or '[^/]+'})", path))
+
+    return [
+        _Route(each, each.path.partition("{")[0], pattern(each.path), RequestParser(each.takes), handler)
+        for each, handler in routes.items()
+    ]
 
 
-def _pattern(path: str) -> re.Pattern[str]:
-    return re.compile(PATH_PARAMETER.sub(lambda found: f"(?P<{found[1]}>{found[2] or '[^/]+'})", path))
+#: A node imports all handlers at its start, because a deployment may later replace their files.
+_ROUTES: Final = _rows({**calls.ROUTES, **schedulers.ROUTES, **summaries.CHECKS})
+_WITH_SUMMARIES: Final = _ROUTES + _rows(summaries.ROUTES)

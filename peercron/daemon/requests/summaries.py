@@ -13,7 +13,6 @@ from peercron.core.model.tokens import Scope
 from peercron.daemon.requests.interfaces import Request, Routes
 from peercron.daemon.requests.parameters import full_key
 from peercron.errors import JobNotFound
-from peercron.formats.api import cluster
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery
 from peercron.formats.api.field_types import Query
 from peercron.node.cooperative_iteration import filter_cooperatively
@@ -25,20 +24,23 @@ class OwnedJobsQuery(Query):
     limit: int
 
 
-#: Routes of `formats.api.jobs`, whose import would slow down the first call.
+#: These repeat routes of `formats.api.cluster` and `formats.api.jobs`, whose import would slow down the start.
+LIVE: Final = Endpoint[NoQuery, Any]("isAlive", "GET", "/livez", None, Access.OPEN)
+READY: Final = Endpoint[NoQuery, Any]("isReady", "GET", "/readyz", None, Access.OPEN)
+STATUS: Final = Endpoint[NoQuery, Any]("getStatus", "GET", "/v1/status", Scope.READ, Access.LIST)
 GET_JOB: Final = Endpoint[NoQuery, Any]("getJob", "GET", "/v1/jobs/{name:[^/:]+}", Scope.READ, Access.PATH)
 LIST_JOBS: Final = Endpoint[OwnedJobsQuery, Any]("listJobs", "GET", "/v1/jobs", Scope.READ, Access.LIST)
 
 
-async def is_alive(request: Request, _: cluster.CheckQuery) -> HTTPStatus:
+async def is_alive(request: Request, _: NoQuery) -> HTTPStatus:
     return HTTPStatus.OK if request.node.alive() else HTTPStatus.SERVICE_UNAVAILABLE
 
 
-async def is_ready(request: Request, _: cluster.CheckQuery) -> HTTPStatus:
+async def is_ready(request: Request, _: NoQuery) -> HTTPStatus:
     return HTTPStatus.OK if all(passed for _, passed, _ in request.node.ready()) else HTTPStatus.SERVICE_UNAVAILABLE
 
 
-async def status(request: Request, _: NoQuery) -> cluster.Status:
+async def status(request: Request, _: NoQuery) -> object:
     """Return the status without the sender's rights and the workers."""
     return request.node.status()
 
@@ -60,10 +62,6 @@ async def owned_jobs(request: Request, query: OwnedJobsQuery) -> dict[str, objec
     return {"jobs": [{"name": job.definition.name} for job in found[: query.limit]], "total": len(found)}
 
 
-ROUTES: Final[Routes] = {
-    cluster.LIVE: is_alive,
-    cluster.READY: is_ready,
-    cluster.STATUS: status,
-    GET_JOB: consumer,
-    LIST_JOBS: owned_jobs,
-}
+#: Only the status of their answers counts.
+CHECKS: Final[Routes] = {LIVE: is_alive, READY: is_ready}
+ROUTES: Final[Routes] = {STATUS: status, GET_JOB: consumer, LIST_JOBS: owned_jobs}
