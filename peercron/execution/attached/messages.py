@@ -10,11 +10,11 @@ The messages are no Structs, so that an application need not load msgspec.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from typing import Any, ClassVar, Final
 
 from peercron.client.launcher.node_spec import Identity
 from peercron.execution.attached.declarations import Declaration
+from peercron.first_use import dataclass
 
 _KIND: Final = "is"
 _BY_KIND: Final[dict[str, type[Message]]] = {}
