@@ -327,7 +327,7 @@ class Planner:
     def _room(self) -> int:
         """Return how many more commands may be proposed now. At most PLANS_IN_FLIGHT_MAX may await their result."""
         under_way = (self._firing, self._placing, self._locks, self._queues, self._pauses, self._joins, self._backfills)
-        return max(0, PLANS_IN_FLIGHT_MAX - sum(map(len, under_way)) + len(self._more_shards))
+        return max(0, PLANS_IN_FLIGHT_MAX - sum([len(commands) for commands in under_way]) + len(self._more_shards))
 
     def _room_to_place(self) -> int:
         """Return how many more runs may be placed now, whether or not they share commands."""
