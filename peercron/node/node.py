@@ -108,6 +108,8 @@ class Node:
 
     #: True: the host has got the address that it lacked at the start; see `Settings.lacks_address`.
     has_late_address = False
+    #: None: the node has not started, or is not part of an application.
+    _guardian_demand: GuardianDemand | None = None
 
     def __init__(self, settings: Settings, dependencies: NodeDependencies | None = None) -> None:
         verify_kernel()
@@ -179,7 +181,6 @@ class Node:
         self._snapshots = EarlySnapshots(self.machine, self.driver, self.history, self._data_dir, dependencies.disk_use)
         self._build_leader_duties()
         self._tasks = Tasks()
-        self._guardian_demand: GuardianDemand | None = None
 
     def _build_leader_duties(self) -> None:
         timers = self.settings.timers
