@@ -9,10 +9,8 @@ from pathlib import Path
 from typing import Final
 
 #: The distributions of the HTTP server and client, as the names of their metadata begin.
-LIBRARIES: Final = (
-    *("aiohappyeyeballs-", "aiohttp-", "aiosignal-", "attrs-", "frozenlist-", "idna-", "multidict-"),
-    *("prometheus_client-", "propcache-", "yarl-"),
-)
+LIBRARIES: Final = ("aiohappyeyeballs-", "aiohttp-", "aiosignal-", "attrs-", "frozenlist-", "idna-", "multidict-",
+                    "prometheus_client-", "propcache-", "yarl-")  # fmt: skip
 VERSION_FILE: Final = Path(__file__).parents[2] / "version.py"
 
 
