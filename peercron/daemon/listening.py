@@ -76,8 +76,11 @@ class Listeners:
     async def check(self) -> None:
         """Open and close sockets once."""
         is_needed = not all(map(_is_fixed, self._ports))
-        own = await asyncio.to_thread(host_addresses) if is_needed else frozenset()
         members = frozenset(split_address(member)[0] for member in self._members())
+        if is_needed and self._looked_up_for is not None and len(set(self._members())) <= 1:
+            own = host_addresses()  # a thread would wake an idle node five times, and a wait costs this one no lease
+        else:
+            own = await asyncio.to_thread(host_addresses) if is_needed else frozenset()
         if (own, members) != self._looked_up_for or self._clock.monotonic() >= self._next_look_up_s:
             self._looked_up_for = own, members
             await self._look_up(own, members)

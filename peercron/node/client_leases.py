@@ -17,6 +17,7 @@ from peercron.errors import Busy, NoLeader, Refused
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.proposals import Submit
 from peercron.node.state_machine import StateMachine
+from peercron.system import periodic
 
 log = logging.getLogger(__name__)
 
@@ -24,6 +25,8 @@ EXPIRE_TIMEOUT_S: Final = 2.0
 #: How often a leader checks for expired leases, and how many leases it ends per check.
 CHECK_S: Final = 0.05
 ENDED_PER_CHECK_MAX: Final = 512
+#: While no lease ends within this time, the leader checks only with the shared tick.
+FAR_S: Final = 3 * periodic.TICK_S
 #: A new leader takes over the leases that exist at its election. In each check, it starts the timers of this many
 #: leases.
 ADOPTED_PER_CHECK_MAX: Final = 5_000
@@ -110,8 +113,15 @@ class Leases:
         return tuple([countdown.confirmed_ms(lease) for lease in leases])
 
     def _start_timer(self) -> None:
-        if self._timer is None and self._countdown is not None and self._countdown.has_any:
-            self._timer = asyncio.get_running_loop().call_later(CHECK_S, self._check)
+        countdown = self._countdown
+        if countdown is None or not countdown.has_any or (self._timer is not None and not countdown.rests):
+            return
+        may_rest = countdown.may_rest(now_s := self._clock.monotonic())
+        if self._timer is None or not may_rest:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = periodic.call_within(periodic.TICK_S if may_rest else CHECK_S, self._check)
+            countdown.rest(now_s, may_rest=may_rest)
 
     def _check(self) -> None:
         self._timer = None
@@ -191,7 +201,7 @@ class _Countdown:
     def __init__(self, machine: StateMachine, now_s: float) -> None:
         self._state = machine.state
         self._state.changed_leases = {}
-        self._checked_s = now_s
+        self._checked_s, self.rests = now_s, False
         #: Leases that existed before this countdown began. Each call of `ended` takes a batch from this queue and
         #: starts their timers, unless a renewal has already done so.
         self._to_adopt = deque(self._state.leases)
@@ -201,6 +211,15 @@ class _Countdown:
     @property
     def has_any(self) -> bool:
         return bool(self._state.changed_leases or self._to_adopt or self._ends_ms)
+
+    def may_rest(self, now_s: float) -> bool:
+        next_ms = None if self._state.changed_leases or self._to_adopt else self._ends_ms.next_ms()
+        return next_ms is not None and next_ms > (now_s + FAR_S) * 1_000
+
+    def rest(self, now_s: float, *, may_rest: bool) -> None:
+        """Begin or end a rest. Its tick does not count as a stall."""
+        self.rests = may_rest
+        self._checked_s = now_s + periodic.TICK_S if may_rest else min(self._checked_s, now_s)
 
     def restart(self, lease: int, now_s: float) -> None:
         """Restart the timer of a lease, unless the lease has expired. Forget a lease that the state no longer has."""
@@ -221,7 +240,7 @@ class _Countdown:
 
         Later calls return them again, until they are removed from the state.
 
-        Call this every CHECK_S. A much longer pause between two calls means that the node was stalled and may have
+        Call this every CHECK_S, except in a rest. A much longer pause between two calls means that the node was stalled and may have
         missed renewals. All leases are then extended by the length of the pause.
         """
         if self._ends_ms and now_s - self._checked_s > 4 * CHECK_S:

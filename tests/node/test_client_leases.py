@@ -387,3 +387,25 @@ async def test_a_leader_forgets_ended_leases(stage: Stage) -> None:
     countdown = stage.leases._countdown
     assert countdown is not None
     assert (countdown._doomed, stage.leases._ending) == (set(), set())
+
+
+def test_a_lease_that_ends_much_later_is_checked_only_with_the_tick_and_still_ends_on_time(monkeypatch) -> None:
+    async def scene() -> None:
+        loop, stage, checks = asyncio.get_running_loop(), Stage(), []
+        monkeypatch.setattr(stage.clock, "monotonic", loop.time)
+        check = stage.leases._check
+        monkeypatch.setattr(stage.leases, "_check", lambda: (checks.append(loop.time()), check()))
+        began_s, long = loop.time(), stage.open(20_000)
+        stage.leases.lead()
+        await asyncio.sleep(10.3)
+        assert len(checks) <= 12
+        short = stage.open(200)  # in the middle of a rest
+        stage.leases.lead()
+        await asyncio.sleep(0.2 + 3 * CHECK_S)
+        assert stage.proposed == [ExpireLease(short)]
+        await asyncio.sleep(began_s + 20 * (1 + CLOCK_RATE_SHARE) - loop.time())
+        assert long in stage.machine.state.leases
+        await asyncio.sleep(3 * CHECK_S)
+        assert long not in stage.machine.state.leases
+
+    run_in_manual_time(scene())
