@@ -51,7 +51,7 @@ async def list_application_jobs(request: web.Request, query: api.ChangesQuery) -
 @serves(api.DECLARE)
 async def declare_application_job(request: web.Request, body: api.DeclareBody) -> api.Declared:
     """Create or change a job that an application times and runs itself."""
-    _require_job(request, body.job)
+    require(request, Scope.JOBS, own_key(request, body.job).partition("/")[0])
     await check_client_session(request, body.scheduler)
     if WORKER_RUN in request and body.replaces_owner not in ("", OLD_ADAPTER):
         raise Refused("forbidden", f"permission denied: a worker token can replace only jobs of {OLD_ADAPTER}")
@@ -61,7 +61,7 @@ async def declare_application_job(request: web.Request, body: api.DeclareBody) -
 @serves(api.WITHDRAW)
 async def withdraw_application_job(request: web.Request, body: api.WithdrawBody) -> api.Declared:
     """End a job that its application has removed. Its live runs go on."""
-    _require_job(request, body.job)
+    require(request, Scope.JOBS, own_key(request, body.job).partition("/")[0])
     return await schedulers.withdraw_job(HttpRequest(request), body)
 
 
@@ -69,7 +69,7 @@ async def withdraw_application_job(request: web.Request, body: api.WithdrawBody)
 async def claim_run(request: web.Request, body: api.ClaimBody) -> api.Claimed:
     """Ask for the right to run a slot of an application job. Only one claim of a slot is granted."""
     await check_client_session(request, body.scheduler)
-    _require_job(request, body.job)
+    require(request, Scope.JOBS, own_key(request, body.job).partition("/")[0])
     return await schedulers.claim_run(HttpRequest(request), body)
 
 
@@ -81,7 +81,3 @@ async def finish_claimed_run(request: web.Request, body: api.FinishBody) -> api.
     elif not rights_of(request).has(Scope.JOBS, namespace_of_uid(await fresh_state(request), body.run)):
         raise Refused("stale_token", words(coded("run_not_claimed", body.run[:NAME_LENGTH_MAX], body.scheduler)))
     return await schedulers.finish_run(HttpRequest(request), body)
-
-
-def _require_job(request: web.Request, job: str) -> None:
-    require(request, Scope.JOBS, own_key(request, job).partition("/")[0])
