@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
@@ -26,6 +26,7 @@ from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.runs.packed_runs import has_outcome, unpack_entry
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable
 from peercron.units import counted, format_duration, span

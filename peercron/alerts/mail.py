@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import socket
 import subprocess
 from collections.abc import Container, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from email.message import EmailMessage
 from email.policy import SMTP
 from email.utils import formataddr, formatdate, unquote
@@ -20,6 +19,7 @@ from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent, Rejec
 from peercron.alerts.scratch_files import scratch_file
 from peercron.alerts.smtp import Receipt, submit
 from peercron.core.service_steps import advised, change_setting
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.system.config.mail_server import ascii_domain, parse_mail_server, read_password
 from peercron.system.text.mail_addresses import invalid_address
 
@@ -37,9 +37,9 @@ ERROR_BYTES_MAX: Final = 1_000
 _SENDMAIL_FAILURES: Final[dict[int, type[NotSent]]] = {65: Rejected, 75: NotSent}
 
 #: A sender: `NAME <ADDRESS>` or `ADDRESS`, and perhaps `(COMMENT)`.
-_SENDER: Final = re.compile(r"(?:(?P<name>.*)<(?P<enclosed>[^<>]*)>|(?P<bare>[^(]*))\s*(?:\((?P<comment>.*)\))?")
+_SENDER: Final = lazy_pattern(r"(?:(?P<name>.*)<(?P<enclosed>[^<>]*)>|(?P<bare>[^(]*))\s*(?:\((?P<comment>.*)\))?")
 #: The address of a sender. It may be empty, as in `<>`, which asks for no bounces.
-_SENDER_ADDRESS: Final = re.compile(r'(?:(?:"[^"]*"|[^\s@,<>"]+)(?:@[^\s@,<>"]+)?)?')
+_SENDER_ADDRESS: Final = lazy_pattern(r'(?:(?:"[^"]*"|[^\s@,<>"]+)(?:@[^\s@,<>"]+)?)?')
 
 
 @dataclass(frozen=True, slots=True)

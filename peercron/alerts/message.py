@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from peercron.alerts.details import Context, Details, clipped, details_of
@@ -16,6 +16,7 @@ from peercron.core.model.alerts import OF_JOBS, REPORTED, Notice, NoticeKind, Pr
 from peercron.core.names import short_name
 from peercron.core.reasons import coded
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import dataclass
 from peercron.formats.api.history import Report
 from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable

@@ -7,10 +7,9 @@ import hashlib
 import hmac
 import io
 import json
-import re
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -28,6 +27,7 @@ from peercron.alerts.wording import OVER
 from peercron.clock import SystemClock
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, OpenAlert
 from peercron.core.service_steps import advised
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.system.host.file_status import is_file
 from peercron.system.host.references import Unresolved, resolve_reference
 from peercron.system.net.retry_after import retry_after_s
@@ -43,11 +43,11 @@ NOTICE_S: Final = 0.5
 HIDDEN: Final = "(secret)"
 #: Finds the long parts of a secret, such as a token in a URL. These are hidden too, because an answer may quote only a
 #: part of the secret. Parts with fewer than 8 characters stay visible, because they may be ordinary words.
-_SECRET_PARTS: Final = re.compile(r"[\w-]{8,}")
+_SECRET_PARTS: Final = lazy_pattern(r"[\w-]{8,}")
 #: The name of a parameter in DingTalk's URLs, which its errors use too.
 _NO_SECRET: Final = "access_token"
 #: The signature in a URL that an error quotes.
-_SIGNATURE: Final = re.compile(r"(?<=[?&]sign=)[\w%+/=]+")
+_SIGNATURE: Final = lazy_pattern(r"(?<=[?&]sign=)[\w%+/=]+")
 #: At most this much is read from a file that contains a secret.
 SECRET_BYTES_MAX: Final = 16 * 1024
 #: If a service answers 429 (too many requests), the node waits and sends the request again. This is the maximum total

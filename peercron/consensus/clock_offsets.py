@@ -13,11 +13,12 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 from typing import Final
 
 from peercron.core.limits import CLOCK_BOUND_MS, TIME_AHEAD_MS_MAX
+from peercron.first_use import dataclass
 
 #: How long a measurement is valid. During this time, a less accurate one does not replace it.
 FRESH_S: Final = 5.0

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final
 
 from peercron.consensus.configurations import decode
@@ -16,6 +15,7 @@ from peercron.consensus.log_entry import CONFIGURATION, NO_OP, Entry
 from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotInfo, SnapshotStore, split_header
 from peercron.core.model.members import Configuration, Seat
 from peercron.errors import TooOld
+from peercron.first_use import dataclass
 from peercron.formats.wire.codec import to_plain
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 

@@ -18,10 +18,11 @@ from __future__ import annotations
 
 import random
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from peercron.consensus.failure_detector import FailureDetector
+from peercron.first_use import dataclass
 
 #: (term, index) of the last entry of a log. The log with the larger value is newer.
 LogPosition = tuple[int, int]

@@ -7,8 +7,9 @@ adapts to the delays that this member has measured recently.
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
 from typing import Final
+
+from peercron.first_use import dataclass
 
 #: Time-out = heartbeat interval + DELAYS * the longest recent delay of the leader's messages. The result is clamped
 #: between a minimum and a maximum.

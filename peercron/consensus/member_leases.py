@@ -13,8 +13,10 @@ An attempt with a `lost_after` outlives the lease by that time, and `AttemptLeas
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
+
+from peercron.first_use import dataclass
 
 #: Maximum difference in speed between the clocks of two machines, as a fraction (2 %).
 CLOCK_RATE_SHARE: Final = 0.02

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.consensus.messages import PROPOSAL_BYTES_MAX
@@ -18,6 +17,7 @@ from peercron.core.commands import Command, Proposal
 from peercron.core.model.idempotency import Once
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.errors import Refused as RefusedError
+from peercron.first_use import dataclass
 from peercron.formats.wire.codec import pack_proposal
 
 #: Maximum number of proposals of one node that wait for their verdict. Further ones are refused as busy.

@@ -12,7 +12,6 @@ import hashlib
 import random
 import zlib
 from collections.abc import Iterable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -24,6 +23,7 @@ from pysyncobj.transport import Transport
 from peercron.consensus.journal import Journal
 from peercron.consensus.log_entry import BATCH, CONFIGURATION, NO_OP, Entry
 from peercron.errors import TooOld
+from peercron.first_use import dataclass
 
 SYNCOBJ_SHA256: Final = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
 

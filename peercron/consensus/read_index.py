@@ -8,7 +8,9 @@ reads wait for the next heartbeat that the followers must acknowledge.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from peercron.first_use import dataclass
 
 
 @dataclass(slots=True)

@@ -8,7 +8,6 @@ later.
 from __future__ import annotations
 
 import hashlib
-import re
 import struct
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
@@ -16,6 +15,7 @@ from typing import Final
 
 from peercron.consensus.file_operations import Disk
 from peercron.core.struct_rows import as_struct
+from peercron.first_use import lazy_pattern
 
 #: The store keeps this many snapshots.
 GENERATIONS: Final = 2
@@ -25,7 +25,7 @@ READ_BYTES: Final = 1 << 20
 #: A writer syncs its file as soon as this many new bytes are written.
 SYNC_BYTES: Final = 1 << 20
 _HEADER_LENGTH: Final = struct.Struct(">I")
-_NAME: Final = re.compile(r"snapshot-(\d{16})-(\d{10})\.pcs")
+_NAME: Final = lazy_pattern(r"snapshot-(\d{16})-(\d{10})\.pcs")
 
 
 class SnapshotDamaged(Exception):

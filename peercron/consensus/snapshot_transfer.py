@@ -8,11 +8,11 @@ digest of the whole file before it uses the snapshot.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.consensus.messages import SNAPSHOT_CHUNK_BYTES, Message
 from peercron.consensus.snapshot_store import SnapshotInfo, SnapshotStore, SnapshotWriter
+from peercron.first_use import dataclass
 
 #: Maximum number of chunks that were requested and have not arrived.
 CHUNKS_AHEAD: Final = 4

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from peercron.consensus.clock_offsets import ClockOffsets
 from peercron.consensus.messages import EARLY_MESSAGES, Message
 from peercron.consensus.raft import Kernel
 from peercron.consensus.read_index import ReadIndex
+from peercron.first_use import dataclass
 
 
 @dataclass(slots=True)

@@ -6,13 +6,12 @@ kept; see `node.data_replacement`. History, outputs and backups stay in use, bec
 
 from __future__ import annotations
 
-import re
 import secrets
 import shlex
 import sqlite3
 from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -39,6 +38,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.service_steps import Action, ServiceStep, advised
 from peercron.daemon.recovery import apply_entry, next_cluster
 from peercron.errors import DataDirError, SnapshotDamaged, SnapshotTooNew, TooOld
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.formats.wire import snapshot
 from peercron.formats.wire.codec import UnknownRow, unpack_proposal
 from peercron.formats.wire.snapshot_file import SnapshotFileReader, decompress_chunk
@@ -68,7 +68,7 @@ from peercron.system.host.file_status import exists
 
 #: An unreadable frame may have held a restore. So a recovery skips this many generations beyond all that it can find.
 SKIPPED_GENERATIONS: Final = 2
-_CLUSTER_NAME: Final = re.compile(r'"cluster": "([\w.-]+)-[0-9a-f]{12}"')
+_CLUSTER_NAME: Final = lazy_pattern(r'"cluster": "([\w.-]+)-[0-9a-f]{12}"')
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,10 +11,10 @@ import asyncio
 import logging
 import socket
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.clock import Clock
+from peercron.first_use import dataclass
 from peercron.system import periodic
 from peercron.system.net.address import is_ip_address, is_loopback, is_unspecified, split_address
 from peercron.system.net.host_addresses import host_addresses, is_missing_address, look_up, source_towards

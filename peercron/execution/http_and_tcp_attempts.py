@@ -15,7 +15,7 @@ import math
 import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -34,6 +34,7 @@ from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.execution.outputs.output import Output, text_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.execution.tcp_exchange import exchange
+from peercron.first_use import dataclass
 from peercron.system.host.references import Unresolved
 from peercron.system.late_imports import load
 from peercron.system.net.forward_proxy import ForwardProxy

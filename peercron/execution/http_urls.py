@@ -5,16 +5,17 @@ yarl would rewrite escapes, such as %2F in a query to "/", and so break the sign
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection
 from typing import Final
 from urllib.parse import quote, unquote, urlsplit
 
 from yarl import URL
 
+from peercron.first_use import lazy_pattern
+
 #: The characters that RFC 3986 allows in a path and in a query, besides letters, digits and "-._~".
 _ALLOWED: Final = "%/?:@!$&'()*+,;="
-_LONE_PERCENT: Final = re.compile(r"%(?![0-9A-Fa-f]{2})")
+_LONE_PERCENT: Final = lazy_pattern(r"%(?![0-9A-Fa-f]{2})")
 
 
 def url_as_written(text: str, base: URL | None = None) -> URL:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -12,6 +11,7 @@ from peercron.core.reconciler.attempt_specs import AttemptSpec as AttemptSpec
 from peercron.core.reconciler.attempt_specs import Until as Until
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX
+from peercron.first_use import dataclass
 from peercron.system.config.settings import OUTPUT_BYTES_MAX
 from peercron.system.net.forward_proxy import ForwardProxy
 from peercron.system.telemetry.job_log import JobLog

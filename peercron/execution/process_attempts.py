@@ -12,7 +12,7 @@ import math
 from base64 import b64encode
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from functools import lru_cache
 from typing import Any
 from urllib.parse import quote
@@ -29,6 +29,7 @@ from peercron.execution.guardian_client.restart import GuardianRestarter
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
 from peercron.execution.job_classes.process_pool import ClassProcessPool
 from peercron.execution.secrets.launch_references import add_references
+from peercron.first_use import dataclass
 from peercron.system.shell.background import Detached, detached_work, is_awaited, on_this_host, without_needless_wait
 
 log = logging.getLogger(__name__)

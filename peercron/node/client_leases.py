@@ -240,8 +240,8 @@ class _Countdown:
 
         Later calls return them again, until they are removed from the state.
 
-        Call this every CHECK_S, except in a rest. A much longer pause between two calls means that the node was stalled and may have
-        missed renewals. All leases are then extended by the length of the pause.
+        Call this every CHECK_S, except in a rest. A much longer pause between two calls means that the node was
+        stalled and may have missed renewals. All leases are then extended by the length of the pause.
         """
         if self._ends_ms and now_s - self._checked_s > 4 * CHECK_S:
             self._ends_ms.delay(int((now_s - self._checked_s) * 1_000))

@@ -14,7 +14,7 @@ The document of a module is the content of a jobs.toml, with these further keys:
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any, Final
 
 from peercron.core import rules
@@ -29,6 +29,7 @@ from peercron.core.row_copies import replace as replace_row
 from peercron.core.validation.jobs import flaw
 from peercron.errors import ConfigError
 from peercron.execution.attached.part_limits import default_per_node
+from peercron.first_use import dataclass
 from peercron.formats.jobspec.declared_pools import split_pool
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec, read_document, read_job
 

@@ -8,7 +8,6 @@ the jobs. An import never deletes a pool, and never changes one that an operator
 from __future__ import annotations
 
 import dataclasses
-import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from hashlib import sha256
 from typing import Final
@@ -19,10 +18,11 @@ from peercron.core.model.resources import DeclaredPool
 from peercron.core.queries.jobs.resources import owner_of, present_resource
 from peercron.core.row_copies import replace
 from peercron.execution.interfaces import ImportedModule
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.declared_pools import contradictions, limits_of
 from peercron.formats.jobspec.parse import JobsDocument
 
-_OWNER: Final = re.compile(r"(import:.*) \((size [^()]*)\)")
+_OWNER: Final = lazy_pattern(r"(import:.*) \((size [^()]*)\)")
 #: A longer owner of jobs would leave no room for the limits in the owner of a pool.
 _IMPORT_LENGTH_MAX: Final = 80
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from bisect import bisect_right
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import cast
 
 import msgspec
@@ -15,6 +15,7 @@ from peercron.core.feature_level import RELEASES, with_missing_members
 from peercron.core.model.shared_state import Change
 from peercron.core.struct_rows import as_struct
 from peercron.errors import Compacted, Refused
+from peercron.first_use import dataclass
 from peercron.formats.api.streams import KeyChange, KeyValue
 
 #: Limits of one batch. Without them, a client that is far behind could block the event loop and fill the memory.

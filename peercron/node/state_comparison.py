@@ -15,7 +15,7 @@ import logging
 import math
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final, NamedTuple
 
 from peercron.clock import Clock
@@ -24,6 +24,7 @@ from peercron.core import rules
 from peercron.core.commands import Command
 from peercron.core.commands.alerts import ReportProblems
 from peercron.errors import ProposalError
+from peercron.first_use import dataclass
 from peercron.formats.wire.snapshot import freeze
 from peercron.formats.wire.state_digests import Digests, fill_digests
 from peercron.node.data_dir import STATE_COPIED, DataDir

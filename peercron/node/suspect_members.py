@@ -9,7 +9,6 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -21,6 +20,7 @@ from peercron.core.command_result import Verdict
 from peercron.core.commands.members import SuspectSession
 from peercron.core.model.members import Member, Role
 from peercron.errors import ProposalError
+from peercron.first_use import dataclass
 from peercron.node.proposals import Submit
 from peercron.system.config.timeouts import Timers
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.application_jobs import ENDED
 from peercron.core.queries.jobs.application_jobs import changed_since, count_servers, deleted_since, is_held, task_of
+from peercron.first_use import lazy_pattern
 
 if TYPE_CHECKING:
     from peercron.formats.api.application_jobs import ApplicationJob, Changes
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 #: A page of changes ends after this many jobs of any namespace, or this many characters of stored jobs.
 PAGE_JOBS_MAX: Final = 2_000
 PAGE_CHARACTERS_MAX: Final = 1 << 20
-_POSITION: Final = re.compile(r"([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})")
+_POSITION: Final = lazy_pattern(r"([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})")
 
 
 def application_job(state: ClusterState, key: str) -> ApplicationJob | None:

@@ -6,14 +6,14 @@ page has been deleted.
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_right
 from collections.abc import Sequence
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.flows.job_keys import creation_of
+from peercron.first_use import lazy_pattern
 
-_UID = re.compile(r"[0-9a-f]{1,16}(-[0-9]{1,6})?")
+_UID = lazy_pattern(r"[0-9a-f]{1,16}(-[0-9]{1,6})?")
 
 
 def uids_in_order(state: ClusterState) -> list[str]:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, field, replace
 from typing import Final
 
 import msgspec
 
 from peercron.core.service_steps import JOIN, SEE_DATA_DIR, advised
 from peercron.errors import DataDirError, TooOld
+from peercron.first_use import dataclass
 from peercron.system.host.locked_directory import LockedDirectory
 
 log = logging.getLogger(__name__)

@@ -6,7 +6,7 @@ import asyncio
 import json
 import logging
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
@@ -15,6 +15,7 @@ from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.outputs.syncer import BATCH_S, sync_files
 from peercron.execution.process_attempts import file_stem
 from peercron.execution.reconciler.interfaces import Key
+from peercron.first_use import dataclass
 from peercron.system.host.atomic_files import write_atomically
 
 log = logging.getLogger(__name__)

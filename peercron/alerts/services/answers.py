@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from peercron.alerts.services import teams
 from peercron.core.model.alerts import ChannelKind
+from peercron.first_use import lazy_pattern
 
 
 class Verdict(NamedTuple):
@@ -79,9 +80,9 @@ _CODE: Final = _Form(
     re.compile("/open-apis/bot/"),
     ({9499, 99991400}, range(11_200, 11_300), range(19_001, 19_100)),
 )
-_NUMBER: Final = re.compile("-?[0-9]{1,18}")
-_SUCCESS: Final = re.compile(r"\b(ok|success|successful|successfully)\b|成功", re.IGNORECASE)
-_WEB_PAGE: Final = re.compile(r"<(!doctype html|html)\b", re.IGNORECASE)
+_NUMBER: Final = lazy_pattern("-?[0-9]{1,18}")
+_SUCCESS: Final = lazy_pattern(r"\b(ok|success|successful|successfully)\b|成功", re.IGNORECASE)
+_WEB_PAGE: Final = lazy_pattern(r"<(!doctype html|html)\b", re.IGNORECASE)
 
 
 def verdict_of(kind: ChannelKind, url: str, status: int, body: str) -> Verdict:

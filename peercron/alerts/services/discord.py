@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import re
 from typing import Any, Final
 
 from peercron.alerts.message import Message
 from peercron.alerts.services.quoting import fenced, links_of, one_line
 from peercron.alerts.services.urls import with_query
 from peercron.alerts.shortening import shortened
+from peercron.first_use import lazy_pattern
 
 #: Discord refuses a longer `content`. To be safe, a character that needs two units of UTF-16 counts twice.
 CHARS_MAX: Final = 2_000
 #: Characters that begin or end emphasis, code, a spoiler, a link, a mention, an emoji or an entity.
-_MARKUP: Final = re.compile(r"[\\*_~`|\[\]<>:&]")
+_MARKUP: Final = lazy_pattern(r"[\\*_~`|\[\]<>:&]")
 
 
 def with_confirmation(url: str) -> str:

@@ -8,10 +8,11 @@ from itertools import groupby
 from typing import Final
 
 from peercron.alerts.message import Message
+from peercron.first_use import lazy_pattern
 
 ZERO_WIDTH_SPACE: Final = "\u200b"
 #: The first character of a tag, a link, or a mention of everybody, in the plain text of a robot.
-_MARKUP: Final = re.compile(r"<(?=[a-z/@])|\](?=\()|@(?=_?all\b|所有人)", re.IGNORECASE)
+_MARKUP: Final = lazy_pattern(r"<(?=[a-z/@])|\](?=\()|@(?=_?all\b|所有人)", re.IGNORECASE)
 
 
 def links_of(message: Message) -> frozenset[str]:

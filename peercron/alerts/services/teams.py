@@ -10,6 +10,7 @@ from typing import Any, Final
 from peercron.alerts.message import Message
 from peercron.alerts.services.quoting import ZERO_WIDTH_SPACE, links_of, one_line, pieces
 from peercron.alerts.shortening import shortened
+from peercron.first_use import lazy_pattern
 
 #: The limit of the whole request. Teams documents 28 KB, but a workflow adds to the message, and is reported to lose
 #: one of 24 KB after it has answered 202.
@@ -19,8 +20,8 @@ SHORT_BODY_BYTES_MAX: Final = 13_000
 #: An error stands at the beginning of an answer. The rest may repeat the message, with the errors of a job.
 ERROR_CHARS_MAX: Final = 300
 
-_STATUS: Final = re.compile(r"HTTP error ([45]\d\d)")
-_FAILURE: Final = re.compile(r"^(?![{\[]).*\b(failed|error|invalid|bad payload|is required)\b", re.IGNORECASE)
+_STATUS: Final = lazy_pattern(r"HTTP error ([45]\d\d)")
+_FAILURE: Final = lazy_pattern(r"^(?![{\[]).*\b(failed|error|invalid|bad payload|is required)\b", re.IGNORECASE)
 
 
 def body_of(message: Message, bytes_max: int = BODY_BYTES_MAX) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from peercron.alerts.failures import NotSent, Rejected
@@ -16,6 +16,7 @@ from peercron.alerts.senders import Delivery
 from peercron.clock import Clock
 from peercron.core.limits import NOTICE_AGE_MS_MAX
 from peercron.daemon.background.relay import Relay
+from peercron.first_use import dataclass
 from peercron.node.port import NodePort
 from peercron.system.background_tasks import start_task
 

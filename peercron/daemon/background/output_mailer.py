@@ -11,7 +11,6 @@ import logging
 import os
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.alerts.cron_subject import cron_subject
@@ -21,6 +20,7 @@ from peercron.core.names import short_name
 from peercron.core.service_steps import advised, change_setting
 from peercron.daemon.background.errands import OutputMail
 from peercron.daemon.background.relay import Relay
+from peercron.first_use import dataclass
 from peercron.node.port import NodePort
 from peercron.system.host.atomic_files import sync_folder, write_atomically
 from peercron.units import span

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
-from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 from typing import Final
@@ -24,6 +23,7 @@ from peercron.execution.outputs.copies import NAME, archive_path, check_copy, st
 from peercron.execution.outputs.holdings import Holdings
 from peercron.execution.outputs.search import attempt_of
 from peercron.execution.outputs.unwritten_outputs import UNWRITTEN_LINE
+from peercron.first_use import dataclass
 from peercron.formats.outputs.losses import Incomplete
 from peercron.node.port import NodePort
 from peercron.system.host.atomic_files import make_folders

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import wraps
 from typing import Any, Generic, TypeVar
 
@@ -16,6 +16,7 @@ from peercron.daemon.http.request_parameters import Route
 from peercron.daemon.http.response import blocking_response, json_response
 from peercron.daemon.requests.parser import RequestParser
 from peercron.errors import PeercronError, Refused
+from peercron.first_use import dataclass
 from peercron.formats.api.endpoint import Endpoint, In, Out, Reads
 
 Body_co = TypeVar("Body_co", covariant=True)

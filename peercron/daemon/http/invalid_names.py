@@ -9,9 +9,10 @@ from urllib.parse import unquote
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.names import is_valid_name
 from peercron.errors import Problem
+from peercron.first_use import lazy_pattern
 
 #: The name in the path of a route that has actions, such as `:acquire`, and the rest of the path.
-_NAME: Final = re.compile(r"/v1/(?:(?:locks|queues)/[^/]+|(jobs|workers|runs|flows|backfills))/([^/]+)(/.*)?")
+_NAME: Final = lazy_pattern(r"/v1/(?:(?:locks|queues)/[^/]+|(jobs|workers|runs|flows|backfills))/([^/]+)(/.*)?")
 
 
 def name_problem(part: str, text: str) -> Problem:

@@ -6,16 +6,16 @@ asks its user before it takes over a job.
 
 from __future__ import annotations
 
-import re
 from typing import Any, Final
 
 from aiohttp import web
 
 from peercron.daemon.http.older_commands import may_be_older_command
+from peercron.first_use import lazy_pattern
 from peercron.formats.api.jobs_toml import TOML
 
 #: The name ends with a hash of the crontab's line, and with a number if the line is repeated.
-_NAME: Final = re.compile(r"-[0-9a-f]{6}(-\d+)?\Z")
+_NAME: Final = lazy_pattern(r"-[0-9a-f]{6}(-\d+)?\Z")
 #: All keys that those releases write.
 _KEYS: Final = frozenset({
     "name", "namespace", "schedule", "timezone", "shell", "command", "background", "env", "user", "cwd",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 
 from aiohttp import web
@@ -14,8 +13,9 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import Refused
+from peercron.first_use import lazy_pattern
 
-_ETAG = re.compile(r'(?:W/)?"(\d{1,18})"|(\d{1,18})')
+_ETAG = lazy_pattern(r'(?:W/)?"(\d{1,18})"|(\d{1,18})')
 
 
 def expected_revision(request: web.Request) -> int | None:

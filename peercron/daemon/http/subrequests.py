@@ -9,7 +9,6 @@ request is `clone`, but a clone keeps the body and the path parameters of the or
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
@@ -26,12 +25,13 @@ from peercron.daemon.http.errors import BadRequest, handle_errors
 from peercron.daemon.http.request_parameters import Route
 from peercron.daemon.http.reverse_proxies import PROXY_USER
 from peercron.daemon.http.routes.monitoring.metrics import count_requests
+from peercron.first_use import lazy_pattern
 from peercron.formats.api import batches
 
 #: Paths of the routes that take inner requests. An inner request cannot use these routes itself.
 OUTER_PATHS: Final = frozenset({batches.RUN.path, batches.OPEN_FRAMES.path})
 #: A path with or without a query, in the characters that HTTP allows.
-_TARGET: Final = re.compile(r"/[!-~]*")
+_TARGET: Final = lazy_pattern(r"/[!-~]*")
 
 
 class InnerRequest(web.Request):

@@ -7,7 +7,6 @@ A plain request has no query and no unusual headers. Plain requests arrive on a 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Final
@@ -31,6 +30,7 @@ from peercron.daemon.http.routes.coordination.locks import acquire, is_accepted
 from peercron.daemon.http.subrequests import InnerRequest
 from peercron.daemon.requests.idempotency import IDEMPOTENCY_KEY_MAX, digest_of_request
 from peercron.errors import Refused
+from peercron.first_use import lazy_pattern
 from peercron.formats.api import locks, shared_state
 from peercron.formats.api.caller_headers import IMPLIED_HEADER
 from peercron.formats.api.credentials import parse_run_credential
@@ -44,9 +44,9 @@ from peercron.node.shared_state_feed import is_json
 
 _PLAIN: Final = {"namespace": f"({NAME})", "name": f"({NAME})", "key": "((?:[A-Za-z0-9_.-]|%2F)+)"}
 #: Patterns of paths without a query. If a path matches none of them, `routes` handles the request.
-_KEY: Final = re.compile(shared_state.PUT.template.format_map(_PLAIN))
-_RELEASE: Final = re.compile(locks.RELEASE.template.format_map(_PLAIN))
-_ACQUIRE: Final = re.compile(locks.ACQUIRE.template.format_map(_PLAIN))
+_KEY: Final = lazy_pattern(shared_state.PUT.template.format_map(_PLAIN))
+_RELEASE: Final = lazy_pattern(locks.RELEASE.template.format_map(_PLAIN))
+_ACQUIRE: Final = lazy_pattern(locks.ACQUIRE.template.format_map(_PLAIN))
 _HEADERS: Final = frozenset({"Content-Type", "Idempotency-Key", IMPLIED_HEADER, *PREFER_ACCEPTED})
 #: The HTTP method and the route under which the metrics count each type of command.
 _ROUTES: Final = {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from peercron.core import rules
@@ -14,6 +14,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.runs.lookups import last_entry
 from peercron.core.queries.runs.packed_runs import quoted_outcome
+from peercron.first_use import dataclass
 from peercron.formats.api.overview import Condition
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.views.error_lines import FAILURES, error_line_by_id

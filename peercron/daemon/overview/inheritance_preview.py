@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Final
@@ -18,13 +17,14 @@ from peercron.core.placement.missing_job_classes import target_of
 from peercron.core.queries.runs.params import RunParams
 from peercron.core.secret_defaults import is_secret_default
 from peercron.core.validation.params import names_of
+from peercron.first_use import lazy_pattern
 from peercron.views.name_lists import first_names
 from peercron.views.sight import sight_of
 
 #: The note of a first job covers this many of its later steps.
 STEPS_EXAMINED_MAX: Final = 200
 VALUE_CHARS_MAX: Final = 60
-_VARIABLE: Final = re.compile(r"PEERCRON_PARAM_[A-Z0-9_]{1,128}")
+_VARIABLE: Final = lazy_pattern(r"PEERCRON_PARAM_[A-Z0-9_]{1,128}")
 
 
 class Inheritance:

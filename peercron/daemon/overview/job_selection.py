@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
@@ -18,6 +18,7 @@ from peercron.daemon.overview.conditions import Unwell, conditions_of
 from peercron.daemon.overview.job_search import matcher
 from peercron.daemon.overview.job_summaries import RECENT
 from peercron.daemon.overview.next_slots import next_slot_of
+from peercron.first_use import dataclass
 from peercron.formats.api.overview import Condition, FilterQuery, NamespaceCounts, Order
 from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
 from peercron.views.sight import sight_of

@@ -7,7 +7,7 @@ programs end with 1.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from hashlib import blake2b
 from typing import NamedTuple
 
@@ -18,6 +18,7 @@ from peercron.core.names import matches
 from peercron.core.queries.alerts.recipients import teams_that_silence
 from peercron.core.queries.flows.packed_flows import has_flow
 from peercron.core.queries.runs.lookups import find_run
+from peercron.first_use import dataclass
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.views.problems.problem import ListedProblem, error_of
 from peercron.views.sight import sight_of

@@ -11,7 +11,7 @@ import logging
 import math
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -33,6 +33,7 @@ from peercron.execution.job_classes.process_pool import has_own_process_keys
 from peercron.execution.job_classes.work import work_of
 from peercron.execution.outputs.output import read_end, text_tail
 from peercron.execution.process_attempts import KNOWN_AFTER_ADOPTION, file_stem, launch_message
+from peercron.first_use import dataclass
 from peercron.system.background_tasks import Tasks
 
 #: How often the node checks the record of an attempt whose process has no connection, or has not begun it.

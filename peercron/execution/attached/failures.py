@@ -14,13 +14,14 @@ from peercron.execution.attached.messages import Failed
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.execution.outputs.output import read_end
+from peercron.first_use import lazy_pattern
 from peercron.system.background_tasks import Tasks
 from peercron.system.serialization.exception_json import split_retry
 
 #: While no process is attached, this many failures wait for the next one. Older ones remain only in the history.
 WAITING_MAX: Final = 100
 #: Matches the first line of a traceback, unless it continues a chain of exceptions.
-_TRACEBACK: Final = re.compile(
+_TRACEBACK: Final = lazy_pattern(
     r"(?<!following exception:\n\n)(?<!exception occurred:\n\n)^(  \+ Exception Group )?Traceback \(most recent",
     re.MULTILINE,
 )

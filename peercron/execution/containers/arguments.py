@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 from peercron.execution.containers.engine import CLIENT_VARIABLES, PROXY_VARIABLES
 from peercron.execution.guardian.protocol import Launch
+from peercron.first_use import lazy_pattern
 
 #: The engines read `--env-file` by lines of less than 64 KiB.
 ENV_LINE_BYTES_MAX: Final = 60 * 1024
-_ENV_LINE: Final = re.compile(r"\w[\w.-]*=[^\r\n\ud800-\udfff]*")
+_ENV_LINE: Final = lazy_pattern(r"\w[\w.-]*=[^\r\n\ud800-\udfff]*")
 #: Further variables that change what a client does.
-_RUNTIME_VARIABLES: Final = re.compile(r"LD_\w+|GO(DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|.*\*")
+_RUNTIME_VARIABLES: Final = lazy_pattern(r"LD_\w+|GO(DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|.*\*")
 
 
 class Creation(NamedTuple):

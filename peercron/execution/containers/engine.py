@@ -12,18 +12,19 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from peercron.execution.constants import ENGINE_ANSWER_BYTES_MAX, ENGINE_ERROR_CHARS_MAX
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.lease import now
+from peercron.first_use import lazy_pattern
 from peercron.system import linux
 
 if TYPE_CHECKING:
     import subprocess
 
 #: The variables of the node that a client gets. They say where its daemon, storage and logins are.
-CLIENT_VARIABLES: Final = re.compile(
+CLIENT_VARIABLES: Final = lazy_pattern(
     r"PATH|HOME|TMPDIR|REGISTRY_AUTH_FILE|DBUS_SESSION_BUS_ADDRESS|SSH_AUTH_SOCK"
     r"|(DOCKER|PODMAN|CONTAINERS?|STORAGE|XDG|SSL_CERT)_\w+"
 )
 #: Only a pull gets these, because podman would pass them on to a container that it creates.
-PROXY_VARIABLES: Final = re.compile(r"(?i)(https?|no)_proxy")
+PROXY_VARIABLES: Final = lazy_pattern(r"(?i)(https?|no)_proxy")
 
 
 class EngineError(Exception):

@@ -19,6 +19,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian.protocol import encode
 from peercron.execution.interfaces import ExecutionConfig
+from peercron.first_use import lazy_pattern
 from peercron.system.host.atomic_files import write_atomically
 from peercron.system.host.file_status import exists, is_dir
 from peercron.system.host.references import SECRET_BYTES_MAX
@@ -40,14 +41,14 @@ UNIT_FOLDERS: Final = (
     "/run/systemd/generator.late",
 )
 #: Lines of [Service] that do not affect jobs, or that the node passes on itself: its environment and credentials.
-_NODE_ONLY: Final = re.compile(
+_NODE_ONLY: Final = lazy_pattern(
     r"(Type|NotifyAccess|Exec(Start|Stop|Reload|Condition)\w*|\w*Environment\w*|\w*Credential\w*|WorkingDirectory"
     r"|(State|Runtime|Logs|Cache|Configuration)Directory\w*|Watchdog\w*|Restart\w*|StartLimit\w*|\w*Kill(Mode|Signal)"
     r"|SendSIG\w*|Timeout\w*|SuccessExitStatus|Standard\w*|Syslog\w*|Log\w*|Delegate|OOMPolicy|ExitType)=.*"
     r"|(CPU|IO)Weight=1000"
 )
 #: Limits of resources. The guardian's unit must set them if the node's does, but it may have other values.
-_LIMIT: Final = re.compile(
+_LIMIT: Final = lazy_pattern(
     r"(Memory(Min|Low|High|Max|SwapMax)|CPU\w+|IO\w+|TasksMax|Limit\w+|Nice|OOMScoreAdjust|Slice)="
 )
 

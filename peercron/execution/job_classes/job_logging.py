@@ -13,9 +13,9 @@ import os
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final, cast
 
+from peercron.first_use import dataclass
 from peercron.jobs.job_class import describe_error
 
 FORMAT: Final = "%(asctime)s %(levelname)s %(name)s: %(message)s"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
@@ -20,6 +19,7 @@ from peercron.execution.outputs.pieces import size_of
 from peercron.execution.outputs.retention import prune
 from peercron.execution.outputs.syncer import sync_files
 from peercron.execution.process_attempts import file_stem
+from peercron.first_use import lazy_pattern
 from peercron.formats.outputs.losses import Incomplete, Loss, unknown_end
 from peercron.formats.outputs.packing import PIECES_MAX, has_known_end, pack, unpack
 from peercron.formats.outputs.pieces import Piece
@@ -27,7 +27,7 @@ from peercron.system.host.atomic_files import atomic_file, make_folders, sync_fo
 from peercron.system.host.file_status import is_file
 
 #: Names of output files, as `file_stem` makes them.
-NAME = re.compile(r"\d{1,18}-[A-Za-z0-9%._~-]{1,180}\.log")
+NAME = lazy_pattern(r"\d{1,18}-[A-Za-z0-9%._~-]{1,180}\.log")
 SUFFIX = ".gz"
 #: The node removes old copies each time it has added this many new ones, or this many bytes.
 PRUNE_EVERY = 100

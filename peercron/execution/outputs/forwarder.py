@@ -11,7 +11,6 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -20,6 +19,7 @@ from peercron.clock import Clock, thread_seconds
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_SEGMENT_BYTES
 from peercron.execution.outputs.line_reader import Line, Skipped, read_lines, skip_lines
 from peercron.execution.outputs.pieces import size_of
+from peercron.first_use import dataclass
 from peercron.system.host.atomic_files import write_atomically
 from peercron.system.telemetry.counters import LOG_DROPS
 from peercron.system.telemetry.job_lines import Origin

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 from collections import deque
 from typing import Final
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.execution.outputs.writer_status import WriterStatus
+from peercron.first_use import lazy_pattern
 from peercron.formats.outputs.pieces import TIME_BITS, TIME_RECORD, TIMES_BYTES_MAX
 
 TIMES_SUFFIX: Final = ".times"
@@ -30,7 +30,7 @@ CHECKSUM_BYTES: Final = 3 * TIME_RECORD.size
 #: The longest file of times, with its repeated first time and its checksum. No segment is longer.
 TIMES_FILE_BYTES_MAX: Final = TIMES_BYTES_MAX + TIME_RECORD.size + CHECKSUM_BYTES
 
-_FILE_NAME: Final = re.compile(r"(.*\.log)(?:\.([1-9][0-9]{0,12}))?(\.times)?")
+_FILE_NAME: Final = lazy_pattern(r"(.*\.log)(?:\.([1-9][0-9]{0,12}))?(\.times)?")
 
 
 def segment_path(path: str, number: int) -> str:

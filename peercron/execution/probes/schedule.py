@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Protocol
 
 from peercron.core.model.health_checks import Check, CommandProbe, Probe
@@ -13,6 +13,7 @@ from peercron.core.model.watched_files import FileIdentity
 from peercron.execution.probes.file_identity import after_removal
 from peercron.execution.probes.limits import PROBES_AT_ONCE_MAX
 from peercron.execution.probes.single_probe import Prober, Result
+from peercron.first_use import dataclass
 from peercron.system.background_tasks import start_task
 
 

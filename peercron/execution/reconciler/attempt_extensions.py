@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.clock import Clock
@@ -17,6 +16,7 @@ from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.errors import ProposalError
 from peercron.execution.interfaces import Executor
 from peercron.execution.reconciler.interfaces import AssignmentSource, Key, Submit
+from peercron.first_use import dataclass
 from peercron.system.background_tasks import start_task
 
 log = logging.getLogger(__name__)

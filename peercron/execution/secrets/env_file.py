@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import io
-import re
 import sys
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
+from peercron.first_use import lazy_pattern
 from peercron.system.host.references import SECRET_BYTES_MAX, Unresolved
 from peercron.system.redaction.secret_values import may_be_secret
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
@@ -15,8 +15,8 @@ from peercron.system.text.decoding import TextError, decode_text, with_newlines
 if TYPE_CHECKING:
     from dotenv.parser import Binding
 
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
-_SINGLE_QUOTED = re.compile(r"\s*[^=]*=\s*'")
+_NAME = lazy_pattern(r"[A-Za-z_][A-Za-z0-9_.-]*")
+_SINGLE_QUOTED = lazy_pattern(r"\s*[^=]*=\s*'")
 
 
 def parse_env_file(label: str, data: bytes, known: Mapping[str, str], library: str = "") -> dict[str, str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sqlite3
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -12,6 +11,7 @@ from peercron.core.model.history_rows import HistoryRow, Incident, NotedRuns, Re
 from peercron.core.model.runs import RunState
 from peercron.core.struct_rows import as_struct
 from peercron.core.terminal_text import last_shown_line
+from peercron.first_use import lazy_pattern
 from peercron.node.history.history_file import OWN_FLOW, DroppedRuns, Gap
 from peercron.node.history.ranges import Range
 from peercron.node.history.schema import IS_NOTED, MAY_BE_REPEATED, OUTCOMES, UNSERVED, columns_of_jobs
@@ -23,7 +23,7 @@ _COLUMNS: Final = (
     " asks_retry"
 )
 #: Matches a slot in milliseconds. In a run id, the part after the slash is either such a slot or another name.
-_SLOT: Final = re.compile("[0-9]{1,18}")
+_SLOT: Final = lazy_pattern("[0-9]{1,18}")
 _PLACE: Final = "ended_ms, outcome, job, slot_ms, name"
 
 

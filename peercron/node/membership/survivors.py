@@ -6,9 +6,9 @@ Recovery can lose acknowledged writes. If the network is split and DNS hides the
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from enum import Enum, auto
 
+from peercron.first_use import dataclass
 from peercron.node.membership.bootstrap import Answer, Member, Waiting
 
 

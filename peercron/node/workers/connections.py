@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Protocol
 
+from peercron.first_use import dataclass
 from peercron.formats.wire.worker_messages import Answer, Assigned, Expired, FromVoter, Rejected, WorkerCheck, pack
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
@@ -14,6 +14,7 @@ from peercron.core.model.runs import LIVE_ATTEMPT_STATES
 from peercron.core.queries.runs.counted_shards import is_shard_output_copied
 from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.queries.runs.run_finder import RunFinder
+from peercron.first_use import dataclass
 from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Answer, UploadOutput
 from peercron.node.state_machine import StateMachine

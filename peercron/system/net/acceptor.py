@@ -18,10 +18,10 @@ import ssl
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from peercron.first_use import dataclass
 from peercron.system.net.host_addresses import is_missing_address, look_up
 from peercron.system.net.tls.handshake_errors import reason_of, tls_errors
 

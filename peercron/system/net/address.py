@@ -8,12 +8,13 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from peercron.first_use import lazy_pattern
 from peercron.system.redaction.credentials import shown_address
 
 PORT_MAX = 65_535
 LOOPBACK = "127.0.0.1"
-NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
-_HOST_PATTERN = re.compile(r"[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?)*\.?")
+NAME_PATTERN = lazy_pattern(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
+_HOST_PATTERN = lazy_pattern(r"[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?)*\.?")
 _UNSPECIFIED = ("0.0.0.0", "::")  # noqa: S104 - these addresses are only rejected or replaced
 
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from ipaddress import ip_address, ip_network
 from typing import Final
 from urllib.parse import urlsplit
 
 from peercron.core.portable_text import is_printable
 from peercron.core.service_steps import advised, change_setting
+from peercron.first_use import dataclass
 from peercron.system.net.address import is_ip_address, is_loopback, is_unspecified
 
 #: The value of `--proxy` that takes the proxies from the environment.

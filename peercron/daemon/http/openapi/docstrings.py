@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import inspect
-import re
 from typing import Final
 
+from peercron.first_use import lazy_pattern
+
 #: Matches the description of one field in a docstring, such as "ttl: lifetime".
-_FIELD: Final = re.compile(r"(\w+): (.+)")
+_FIELD: Final = lazy_pattern(r"(\w+): (.+)")
 #: The line break and the indentation between two lines that describe the same field.
-_CONTINUED: Final = re.compile(r"\n +")
+_CONTINUED: Final = lazy_pattern(r"\n +")
 
 
 def sentences(doc: str) -> tuple[str, str]:

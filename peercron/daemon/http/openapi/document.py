@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from importlib import import_module
 from pkgutil import iter_modules
 from types import ModuleType, UnionType
@@ -23,6 +22,7 @@ from peercron.daemon.http.openapi.portable_schemas import portable, portable_com
 from peercron.daemon.http.openapi.request_headers import HEADERS, WRITE_HEADERS
 from peercron.daemon.http.request_parameters import Route
 from peercron.daemon.requests.errors import title_of
+from peercron.first_use import dataclass
 from peercron.formats import api
 from peercron.formats.api.endpoint import JSON, PATH_PARAMETER, Content, Endpoint
 from peercron.formats.api.parameters import PATH

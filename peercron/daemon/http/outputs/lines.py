@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import codecs
-import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import pairwise
@@ -14,6 +13,7 @@ from peercron.core.error_lines import SEARCHED_BYTES_MAX, find_error_line
 from peercron.daemon.http.outputs.line_index import LineIndex, Segment
 from peercron.execution.outputs.line_blocks import LINE_BYTES_MAX
 from peercron.execution.outputs.pieces import Piece, Times, gap_note
+from peercron.first_use import lazy_pattern
 from peercron.formats.api.run_logs import LogGap, LostLines
 
 #: A page has no further line once it has this many bytes.
@@ -23,7 +23,7 @@ STYLE_BYTES_MAX: Final = 64 * 1024
 STYLE_SEQUENCES_MAX: Final = 16
 
 _BLOCK_BYTES: Final = 4_096
-_COLOUR: Final = re.compile(rb"\x1b\[[0-9;:]{0,256}m")
+_COLOUR: Final = lazy_pattern(rb"\x1b\[[0-9;:]{0,256}m")
 _RESETS: Final = (b"\x1b[m", b"\x1b[0m", b"\x1b[00m")
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from itertools import pairwise
 from typing import Final, TypeVar
@@ -24,6 +24,7 @@ from peercron.daemon.http.outputs.sources import Wanted, open_output
 from peercron.daemon.http.outputs.stored import Missing, is_cut
 from peercron.execution.outputs.output import split_tail
 from peercron.execution.outputs.pieces import Piece
+from peercron.first_use import dataclass
 from peercron.formats.outputs.losses import Loss
 
 T = TypeVar("T")

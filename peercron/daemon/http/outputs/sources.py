@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -44,6 +44,7 @@ from peercron.execution.outputs.copies import SUFFIX
 from peercron.execution.outputs.holdings import attempt_ends_at
 from peercron.execution.outputs.output import split_tail
 from peercron.execution.process_attempts import file_stem
+from peercron.first_use import dataclass
 from peercron.formats.outputs.frames import Note
 from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.pieces import Piece

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
+from peercron.first_use import dataclass
 from peercron.system.net.tls.handshake_errors import HandshakeObject, reason_of
 from peercron.system.net.tls.x509 import Certificate, first_to_expire
 

@@ -5,13 +5,14 @@ The request has no credential, and the server is not verified. So its answer has
 
 from __future__ import annotations
 
-import re
 import socket
 import ssl
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Final
 from urllib.parse import SplitResult, urlsplit
+
+from peercron.first_use import lazy_pattern
 
 PATH: Final = "/v1/authority"
 #: A node sends one or two certificates of 600 bytes. The rest of a longer answer is not read.
@@ -20,7 +21,7 @@ ANSWER_BYTES_MAX: Final = 16 * 1024
 CONTEXTS_KEPT: Final = 32
 #: The next IP address of a host is tried beside one that is silent for this long (RFC 8305).
 _NEXT_ADDRESS_S: Final = 0.25
-_PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\r\n]+-----END CERTIFICATE-----")
+_PEM: Final = lazy_pattern(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\r\n]+-----END CERTIFICATE-----")
 
 
 def authorities_in(answer: bytes) -> dict[str, str]:

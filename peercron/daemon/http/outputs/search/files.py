@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from itertools import chain, islice
 from typing import TypedDict
@@ -17,6 +16,7 @@ from peercron.execution.outputs.missing_files import why_incomplete
 from peercron.execution.outputs.removals import ANY_JOB, read_removals
 from peercron.execution.outputs.search import Match, find_text
 from peercron.execution.process_attempts import file_stem
+from peercron.first_use import dataclass
 from peercron.formats.api.history import FoundLine
 from peercron.node.port import NodePort
 from peercron.views.json_rows import instant

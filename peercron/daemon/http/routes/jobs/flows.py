@@ -5,7 +5,6 @@ The id of a flow is that of its first run. It contains a slash, which may be sen
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 
 from aiohttp import web
@@ -32,6 +31,7 @@ from peercron.daemon.http.response import encoded_list
 from peercron.daemon.http.visible_node import readable_key, visible_node
 from peercron.daemon.overview.flow_comparison import compare, view_of
 from peercron.errors import Refused
+from peercron.first_use import lazy_pattern
 from peercron.formats.api import flows as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.parameters import instant_ms
@@ -41,7 +41,7 @@ from peercron.system.config.fields import nearest
 from peercron.views.flows import flow_view_in_parts, steps_in_order
 from peercron.views.sight import sight_of
 
-_PLACE = re.compile(r"([0-9]{1,15})~(.{1,99})")
+_PLACE = lazy_pattern(r"([0-9]{1,15})~(.{1,99})")
 
 
 @serves(api.LIST)

@@ -5,7 +5,6 @@ The id of a run contains a slash. It may be sent as / or as %2F.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -38,6 +37,7 @@ from peercron.daemon.http.response import encoded_list
 from peercron.daemon.http.visible_node import fresh_visible_state, readable_key, visible_node
 from peercron.daemon.requests.body_fields import fields_of
 from peercron.errors import ConfigError, Problem, Refused, RunNotFound
+from peercron.first_use import lazy_pattern
 from peercron.formats.api import runs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.field_types import as_integer
@@ -56,8 +56,8 @@ from peercron.views.sight import sight_of
 
 #: A run, preceded by its pagination cursor. The list of one job's runs has no pages, so its cursors are None.
 Listed = tuple[run_queries.Place | None, Run | HistoryRow]
-_PLACE = re.compile(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
-_SHARD_NUMBER = re.compile(r"[0-9]{1,9}")
+_PLACE = lazy_pattern(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
+_SHARD_NUMBER = lazy_pattern(r"[0-9]{1,9}")
 
 
 @serves(api.LIST)

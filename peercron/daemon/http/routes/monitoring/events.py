@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import cast
@@ -22,6 +21,7 @@ from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.rights import own_namespace, rights_of, visible_namespaces
 from peercron.daemon.http.streaming import stream
 from peercron.errors import Compacted, Refused
+from peercron.first_use import lazy_pattern
 from peercron.formats.api import events as api
 from peercron.formats.api.history import MissingTime
 from peercron.formats.api.streams import LEADER, SSE, EventView, StreamPlace
@@ -34,7 +34,7 @@ from peercron.views.visible_events import lost_data_changes, visible_event
 
 #: Maximum number of events in a batch, so that a client that is far behind does not block the event loop.
 BATCH_MAX = 500
-_ID = re.compile(r"(\d{1,18})(?:\.(\d{1,9}))?")
+_ID = lazy_pattern(r"(\d{1,18})(?:\.(\d{1,9}))?")
 
 
 @serves_response(api.FOLLOW)

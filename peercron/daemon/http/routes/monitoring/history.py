@@ -32,6 +32,7 @@ from peercron.daemon.http.rights import rights_of
 from peercron.daemon.http.visible_node import fresh_visible_state, readable_key, visible_node
 from peercron.daemon.overview.activity_report import report_since
 from peercron.errors import Refused
+from peercron.first_use import lazy_pattern
 from peercron.formats.api import history as api
 from peercron.formats.api.parameters import instant_ms
 from peercron.formats.api.runs import states_of
@@ -57,10 +58,10 @@ from peercron.views.history import history_view
 from peercron.views.json_rows import instant
 from peercron.views.problems.team_repairs import note_on_scope
 
-_PLACE: Final = re.compile(r"([0-9]{1,15})~([0-9]{1,3})~([0-9]{1,15})~([0-9]{1,15})~([^~]{0,99})")
+_PLACE: Final = lazy_pattern(r"([0-9]{1,15})~([0-9]{1,3})~([0-9]{1,15})~([0-9]{1,15})~([^~]{0,99})")
 #: While live runs are left, the cursor begins with the creation and the id of the last listed one. A _PLACE may follow.
-_LIVE_PLACE: Final = re.compile(r"live~([0-9]{1,15})~([^~]{1,99})~(.*)")
-_POSITION: Final = re.compile(r"([0-9]{1,18})~([0-9]{1,9})")
+_LIVE_PLACE: Final = lazy_pattern(r"live~([0-9]{1,15})~([^~]{1,99})~(.*)")
+_POSITION: Final = lazy_pattern(r"([0-9]{1,18})~([0-9]{1,9})")
 #: A page for another node has at most this many incidents.
 INCIDENTS_PER_COPY_MAX: Final = 20_000
 #: The first page has at most this many incidents of the cluster.
