@@ -14,15 +14,17 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
-import click
-
-from peercron.cli.cluster.run_node import node
-from peercron.cli.cluster.run_worker import worker
 from peercron.errors import ConfigError, Problem
 
 
-def read_options(words: Sequence[str], command: click.Command = node) -> dict[str, Any]:
-    """Return the flags for these options of `peercron node`, or of another command. Raises ConfigError."""
+def read_options(words: Sequence[str], *, is_worker: bool = False) -> dict[str, Any]:
+    """Return the flags for these options of `peercron node`, or `peercron worker`. Raises ConfigError."""
+    import click
+
+    from peercron.cli.cluster.run_node import node
+    from peercron.cli.cluster.run_worker import worker
+
+    command = worker if is_worker else node
     try:
         return dict(command.make_context(command.name, list(words), help_option_names=[]).params)
     except click.ClickException as error:
@@ -36,7 +38,7 @@ def main() -> None:
     # The import contract `cli` in pyproject.toml forbids an `import` statement here.
     run = import_module("peercron.embedded.host_node.run").run
     asked = json.loads(spec)
-    read = partial(read_options, command=worker if asked["is_worker"] else node)
+    read = partial(read_options, is_worker=asked["is_worker"])
     sys.exit(run(Path(folder), int(lock), int(listener), asked, read))
 
 

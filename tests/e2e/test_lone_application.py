@@ -52,7 +52,7 @@ if "peercron.cli.host_node" in sys.orig_argv:
 SERVER = ("aiohttp.web", "prometheus_client", "peercron.daemon.http.routes", "peercron.daemon.metrics")
 UNUSED = (
     *SERVER,
-    *("aiohttp", "yarl", "multidict", "cryptography.hazmat", "rich", "smtplib", "http.client", "dotenv"),
+    *("aiohttp", "yarl", "multidict", "cryptography.hazmat", "click", "rich", "smtplib", "http.client", "dotenv"),
     *("peercron.alerts.senders", "peercron.daemon.overview", "peercron.daemon.background.history_pages"),
     *("peercron.embedded.node", "peercron.formats.api.cluster"),
 )

@@ -15,6 +15,7 @@ from peercron.client.launcher.node_spec import NodeSpec, variable_of
 from peercron.client.node_directory import NodeRecord, reserve_port
 from peercron.embedded.peers import HTTP_OFFSET
 from peercron.errors import ConfigError, Problem
+from peercron.system.config.fields import FIELDS, Kind
 from peercron.system.config.settings import Settings
 from peercron.system.host.file_status import exists
 from peercron.system.net.address import beside, is_local, is_loopback, join_address, own_address, split_address
@@ -127,6 +128,19 @@ def command_line(spec: NodeSpec, address: str, directory: Path, members_here: Se
         if variable_of(flag) not in os.environ:
             words += [flag, value]
     return [*words, *(["--leave-on-terminate"] if spec["leaves"] else []), *spec["options"]]
+
+
+def own_flags(words: Sequence[str]) -> dict[str, object]:
+    """Read a `command_line` that has none of the user's options. The parser of those would cost a node 1.6 MiB.
+
+    >>> own_flags(["--self", "a:1", "--rejoin", "--peers", "a:1,b:1"])
+    {'self': 'a:1', 'rejoin': True, 'peers': ('a:1,b:1',)}
+    """
+    flags: dict[str, object] = {}
+    for flag in (rest := iter(words)):
+        field = next(each for each in FIELDS if each.flag == flag)
+        flags[field.key] = field.kind is Kind.SWITCH or ((next(rest),) if field.kind is Kind.LIST else next(rest))
+    return flags
 
 
 def check_founder(spec: NodeSpec, settings: Settings) -> None:

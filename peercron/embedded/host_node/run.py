@@ -135,7 +135,8 @@ class HostNode:
     def _choose_settings(self) -> Settings:
         self._find_voters()
         words = placement.command_line(self._spec, self._choose_address(), self._directory, [*self._voters.values()])
-        settings = replace(load(self._read_options(words), os.environ), has_parent=True)
+        flags = self._read_options(words) if self._spec["options"] else placement.own_flags(words)
+        settings = replace(load(flags, os.environ), has_parent=True)
         placement.check_founder(self._spec, settings)
         self._record = self._record_of(settings)
         return settings

@@ -8,6 +8,7 @@ import pytest
 
 from peercron.cli.host_node import read_options
 from peercron.daemon.signals import Signals
+from peercron.embedded.host_node.placement import command_line, own_flags
 from peercron.embedded.host_node.run import HostNode
 from peercron.errors import ConfigError
 from tests.client.launcher.test_node_process import spec
@@ -36,3 +37,10 @@ async def test_a_node_with_data_may_move_to_another_address(tmp_path):
     (tmp_path / "node").mkdir()
     (tmp_path / "node/identity.json").write_text(f'{{"member": "m", "address": "{FIRST}", "cluster": "c"}}')
     assert (await settings_of(tmp_path, "--self", SECOND)).self_address == SECOND
+
+
+@pytest.mark.parametrize("members_here", [[], [SECOND]])
+@pytest.mark.parametrize("more", [{}, {"expect": 3}, {"is_one_host": False, "leaves": True}])
+def test_the_node_reads_its_own_flags_as_the_command_line_does(tmp_path, more, members_here):
+    words = command_line(spec([FIRST, SECOND], ()) | more, FIRST, tmp_path / "--odd", members_here)
+    assert own_flags(words) == {key: value for key, value in read_options(words).items() if value not in (None, ())}
