@@ -15,5 +15,5 @@ _IS_MISSING: Final = os.path.isfile(__file__) and not os.path.isfile(__spec__.ca
 def bytecode_findings(where: str) -> Iterator[Finding]:
     if _IS_MISSING:
         what = "peercron is installed without bytecode, and Python cannot store it: each start takes twice as long"
-        advice = "install with pip or with `uv pip install --compile-bytecode`, or run `python -m compileall` on it"
+        advice = "give uv the flag --compile-bytecode, or run `python -m compileall` on the whole of site-packages"
         yield note("no_bytecode", where, what, advice)

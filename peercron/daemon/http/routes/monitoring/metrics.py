@@ -53,7 +53,8 @@ class MetricsRegistry(Collector):
         return [
             counters(
                 "peercron_http_requests",
-                f"HTTP requests, by class of status, such as 2xx. The status is `{DISCONNECTED}` if the client "
+                "Requests over HTTP or the socket of an application, by class of status, such as 2xx. "
+                f"The status is `{DISCONNECTED}` if the client "
                 "disconnected before the response.",
                 ("method", "route", "status"),
                 counted.requests,
