@@ -147,7 +147,8 @@ def _inject(world: World, fault: str) -> None:
 
 def _keep_disk_full(world: World, member: Member) -> None:
     """Fill a disk until later. Its log may have a reserve, which its member has got by now."""
-    member.disk.reserve_max = world.rng.choice((0, 500, 1 << 30, 1 << 30))
+    # It never shrinks: a file system that has given a reserve gives it again once the disk is free.
+    member.disk.reserve_max = max(member.disk.reserve_max, world.rng.choice((0, 500, 1 << 30, 1 << 30)))
     member.guarded(lambda replica: replica.journal.refill_reserve())
     member.disk.fill(world.rng)
 
