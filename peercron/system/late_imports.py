@@ -7,15 +7,26 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import subprocess
 import sys
 import threading
+from contextlib import suppress
 from importlib import import_module, invalidate_caches
 from typing import Final
 
 from peercron.system.host import installation
+from peercron.version import __version__
 
 CHANGED: Final = "peercron or one of its libraries was replaced or deleted on the disk since the node has started"
 ADVICE: Final = "stop all processes of the application on this host, and start them again"
+
+TRIAL_S_MAX: Final = 120.0
+#: Succeeds if the release on the disk is whole, and not older than that of its argument.
+_TRIAL: Final = """
+import sys, peercron.daemon.run, peercron.daemon.http.route_table, peercron.embedded.host_node.run
+from packaging.version import Version
+sys.exit(Version(peercron.version.__version__) < Version(sys.argv[1]))
+"""
 
 #: Two threads that import at once can get each other's unfinished modules.
 _one_at_a_time: Final = threading.Lock()
@@ -31,6 +42,19 @@ async def load(module: str) -> None:
     """Import a module in a thread, so that an `import` statement then finds it at once. Raises NotLoaded."""
     if module not in sys.modules or (_sound is not None and module not in _sound):
         await asyncio.to_thread(_import, module)
+
+
+async def is_upgraded() -> bool:
+    """Return whether an upgrade has replaced this node's code, and a new node could start with it."""
+
+    def trial() -> bool:
+        command, quiet = [sys.executable, "-P", "-c", _TRIAL, __version__], subprocess.DEVNULL
+        with suppress(OSError, subprocess.TimeoutExpired):
+            if installation.installed() != installation.AT_START and installation.VERSION_FILE.exists():
+                return not subprocess.call(command, stdout=quiet, stderr=quiet, timeout=TRIAL_S_MAX)
+        return False
+
+    return await asyncio.to_thread(trial)
 
 
 def _import(module: str) -> None:

@@ -22,9 +22,11 @@ import os, pathlib, sys, time, peercron
 folder = pathlib.Path(os.environ["APP_DATA"])
 
 @peercron.every("1s", **eval(os.environ.get("APP_KEYS", "{}")))
-def tick():
+def tick(ctx):
+    if wants_checkpoint := (folder / "wants-checkpoint").exists():
+        ctx.checkpoint(1)
     with open(folder / "calls", "a") as file:
-        file.write("tick\\n")
+        file.write("checkpoint\\n" if wants_checkpoint else "tick\\n")
     if "APP_ERROR" in os.environ:
         raise ValueError(os.environ["APP_ERROR"])
 
@@ -52,7 +54,7 @@ if "peercron.cli.host_node" in sys.orig_argv:
 SERVER = ("aiohttp.web", "prometheus_client", "peercron.daemon.http.routes", "peercron.daemon.metrics")
 UNUSED = (
     *SERVER,
-    *("aiohttp", "yarl", "multidict", "cryptography.hazmat", "click", "rich", "smtplib", "http.client", "dotenv"),
+    *("aiohttp", "yarl", "multidict", "cryptography.hazmat", "rich", "smtplib", "http.client", "dotenv"),
     *("peercron.alerts.senders", "peercron.daemon.overview", "peercron.daemon.background.history_pages"),
     *("peercron.embedded.node", "peercron.formats.api.cluster"),
 )
@@ -97,7 +99,7 @@ def seed_with_alert(tmp_path):
 def test_it_loads_the_server_at_the_first_request_and_has_counted_from_its_start(app):
     start(app)
     until(lambda: len(app.calls) >= 3 and [*app.folder.glob("*/backups/*")], "further runs and a backup")
-    assert loaded(app, ["peercron.core.apply", *UNUSED]) == ["peercron.core.apply"]
+    assert loaded(app, ["peercron.core.apply", "click", *UNUSED]) == ["peercron.core.apply"]
     runs = len(app.calls) - 1
     assert json.loads(command(app, "status", "--output", "json").stdout)["leader"]
     assert loaded(app, SERVER) == [*SERVER]
@@ -124,17 +126,44 @@ def test_an_alert_is_sent_without_the_server(app, tmp_path):
     assert loaded(app, SERVER) == []
 
 
-def test_a_replaced_library_is_not_loaded_and_the_next_process_replaces_the_node(app, tmp_path):
+def test_a_replaced_library_is_loaded_only_by_a_new_node(app, tmp_path):
     start(app)
     [node] = app.nodes()
     (tmp_path / "lib/idna-1.dist-info").rename(tmp_path / "lib/idna-2.dist-info")
-    refused = command(app, "status")
-    assert refused.returncode
-    assert "was replaced or deleted on the disk" in refused.stderr
-    until(lambda: "code_not_loaded" in app.log, "the error in the application's log")
-    assert loaded(app, UNUSED) == []
-    start(app)
+    command(app, "status")  # the node ends before it answers
     until(lambda: app.nodes() not in ([], [node]) and app.get("/v1/status"), "a new node")
+    assert "node_replaced" in app.log
+
+
+def test_the_next_process_replaces_a_node_with_another_library(app, tmp_path):
+    start(app)
+    [node] = app.nodes()
+    (tmp_path / "lib/idna-1.dist-info").rename(tmp_path / "lib/idna-2.dist-info")
+    start(app)
+    until(lambda: app.nodes() not in ([], [node]), "a new node")
+
+
+def with_own_copy(app, tmp_path):
+    """Start with a copy of peercron. Returns a function that gives that copy another version."""
+    shutil.copytree(ROOT / "peercron", tmp_path / "lib/peercron")
+    start(app)
+    path = tmp_path / "lib/peercron/version.py"
+    return lambda version: path.write_text(f"{path.read_text()}\n__version__ = {version!r}\n")
+
+
+def test_a_run_gets_its_checkpoint_after_an_upgrade_in_place(app, tmp_path):
+    with_own_copy(app, tmp_path)("99.0.0")
+    (app.folder / "wants-checkpoint").touch()
+    until(lambda: "checkpoint" in app.calls, "a checkpoint")
+    assert "99.0.0" in json.dumps(until(lambda: app.get("/v1/status"), "the new node"))
+
+
+def test_the_node_does_not_give_way_to_an_older_release(app, tmp_path):
+    with_own_copy(app, tmp_path)("0.0.1")
+    [node] = app.nodes()
+    assert "was replaced or deleted on the disk" in command(app, "status").stderr
+    until(lambda: "code_not_loaded" in app.log, "the error in the application's log")
+    assert (app.nodes(), loaded(app, UNUSED)) == ([node], [])
 
 
 def test_jobs_go_on_while_the_code_is_deleted_and_the_server_loads_when_it_is_back(app, tmp_path):
