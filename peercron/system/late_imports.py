@@ -15,6 +15,7 @@ from importlib import import_module, invalidate_caches
 from typing import Final
 
 from peercron.system.host import installation
+from peercron.system.host.file_status import exists
 from peercron.version import __version__
 
 CHANGED: Final = "peercron or one of its libraries was replaced or deleted on the disk since the node has started"
@@ -50,7 +51,7 @@ async def is_upgraded() -> bool:
     def trial() -> bool:
         command, quiet = [sys.executable, "-P", "-c", _TRIAL, __version__], subprocess.DEVNULL
         with suppress(OSError, subprocess.TimeoutExpired):
-            if installation.installed() != installation.AT_START and installation.VERSION_FILE.exists():
+            if installation.installed() != installation.AT_START and exists(installation.VERSION_FILE):
                 return not subprocess.call(command, stdout=quiet, stderr=quiet, timeout=TRIAL_S_MAX)
         return False
 

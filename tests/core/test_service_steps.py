@@ -31,6 +31,7 @@ ELSEWHERE = {
     "daemon/http/routes/cluster/module_reload.py": "no steps are shown with the result of a reload",
     "embedded/host_node/worker.py": "the worker of an application is no service",
     "node/secrets.py": "no steps are shown with the reason of an attempt",
+    "system/late_imports.py": "the node of an application is no service",
     "views/problems/repairs.py": "`steps_of_repair` states it",
     "views/worker_faults.py": "no steps are shown with the reason of a problem",
 }

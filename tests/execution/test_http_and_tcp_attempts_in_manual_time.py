@@ -13,8 +13,8 @@ from aiohttp import ServerTimeoutError
 
 from peercron.clock import ManualClock
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import TcpTask
-from peercron.execution import http_and_tcp_attempts
+from peercron.core.model.task_kinds import HttpTask, TcpTask
+from peercron.execution import http_and_tcp_attempts, http_client
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Until
 from peercron.execution.outputs.pieces import read_pieces
@@ -57,7 +57,7 @@ class Calls:
             calls.set_lease(60.0)
             fields: dict[str, Any] = {"run_id": "r/1", "token": 5, "attempt": 1, "job_key": "j", "slot_ms": 0}
             fields |= {"task": TASK, "timeout_ms": 0, "kill_grace_ms": 0, "env": {}}
-            calls.launch(AttemptSpec(**fields | given), TASK)
+            calls.launch(spec := AttemptSpec(**fields | given), spec.task)
             act(calls)
             await asyncio.sleep(seconds)
             await calls.close()
@@ -94,7 +94,6 @@ def test_the_file_of_a_long_answer_has_its_end(calls: Calls) -> None:
     ("outcome", "reason"),
     [
         (Exchange(False, "no answer"), "no answer"),
-        (ServerTimeoutError(), "no connection within 30 s"),
         (OSError("broken"), "the call failed: broken"),
         (ValueError(), "the call failed: ValueError"),
         (KeyError("x"), "internal error: KeyError('x')"),
@@ -228,3 +227,13 @@ def test_a_launch_does_not_look_at_all_running_calls(calls: Calls, monkeypatch: 
     calls.run(lambda attempts: [attempts.launch(further_call(n), TASK) for n in range(100)], seconds=0.5)
     assert len(calls.ended) == 101
     assert len(looked_at) < 2 * 101
+
+
+def test_a_request_without_a_connection_says_so(calls: Calls, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def send_request(*_: object) -> None:
+        await asyncio.sleep(5)
+        raise ServerTimeoutError
+
+    monkeypatch.setattr(http_client, "send_request", send_request)
+    calls.run(task=HttpTask("GET", "http://127.0.0.1:1/"))
+    assert calls.ended == [(5.0, result(AttemptState.FAILED, "no connection within 30 s"))]

@@ -10,6 +10,7 @@ import ssl
 import pytest
 import trustme
 
+from peercron.daemon import long_turns
 from peercron.daemon.http.routes.cluster.worker_connections import READ_BYTES, _shrink_read_buffer
 from tests.private_names.uses import guards
 
@@ -126,3 +127,11 @@ def test_a_thread_can_forget_a_loop_that_was_left_running() -> None:
         finally:
             asyncio._set_running_loop(None)
         assert runner.run(asyncio.sleep(0, "ran")) == "ran"
+
+
+@guards("daemon/long_turns.py", "asyncio.SelectorEventLoop")
+def test_a_selector_loop_waits_in_the_selector_that_it_is_given(monkeypatch: pytest.MonkeyPatch) -> None:
+    timeouts: list[float | None] = []
+    monkeypatch.setattr(long_turns._Selector, "select", lambda _, timeout=None: timeouts.append(timeout) or [])
+    assert long_turns.run_watched(asyncio.sleep(0.001, 7)) == 7
+    assert timeouts

@@ -137,9 +137,9 @@ async def test_data_changes_from_before_a_snapshot_are_named_as_missing(site, st
     shop, bank = reader(state, "shop"), reader(state, "bank")
     move_to_file(site)
     StateMachine("a").take_over(state)
-    assert await audit(site, bank) == ([], [])
-    entries, (why,) = await audit(site, shop)
-    assert (entries, "changes of data" in why) == ([], True)
+    for team, other in ((shop, "bank"), (bank, "shop")):  # the snapshot does not show whether bank has had locks
+        entries, (why,) = await audit(site, team)
+        assert (entries, "changes of data" in why, other in why) == ([], True, False)
 
 
 async def test_many_other_changes_of_one_team_do_not_hide_the_data_changes_of_another(site, state) -> None:
