@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -236,4 +237,4 @@ def test_a_request_without_a_connection_says_so(calls: Calls, monkeypatch: pytes
 
     monkeypatch.setattr(http_client, "send_request", send_request)
     calls.run(task=HttpTask("GET", "http://127.0.0.1:1/"))
-    assert calls.ended == [(5.0, result(AttemptState.FAILED, "no connection within 30 s"))]
+    assert calls.ended == [(5.0, replace(result(AttemptState.FAILED, "no connection within 30 s"), output_tail=""))]
