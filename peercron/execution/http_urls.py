@@ -28,7 +28,13 @@ def url_as_written(text: str, base: URL | None = None) -> URL:
     >>> str(url_as_written("../c?d e", url_as_written("http://shop/a%2Fb/b/?old")))
     'http://shop/a%2Fb/c?d+e'
     """
-    parts, given = urlsplit(text), URL(text)
+    try:
+        parts, given = urlsplit(text), URL(text)
+    except IndexError:  # yarl's answer to "http://[::1]@"
+        raise ValueError("a URL has a login, but no host") from None
+    is_unchanged = given.raw_host and (given.raw_path, given.raw_query_string) == (parts.path, parts.query)
+    if is_unchanged and base is None and "#" not in text:
+        return given
     path, query = _escaped(parts.path), _escaped(parts.query.replace(" ", "+"))
     if given.raw_host:
         server = given if given.scheme or base is None else given.with_scheme(base.scheme)

@@ -62,6 +62,12 @@ async def test_a_redirect_from_https_to_http_is_not_followed(
     assert "a redirect from https to http is not followed" in result.reason
 
 
+async def test_a_redirect_with_a_login_and_no_host_is_no_internal_error(node: Harness, server: Server) -> None:
+    server.redirect("/", 302, "http://[::1]@")
+    result = await node.run(get(f"{server.url}/"))
+    assert (result.outcome, result.reason) == (AttemptState.FAILED, "the call failed: a URL has a login, but no host")
+
+
 async def test_a_301_to_another_host_turns_a_post_into_a_get_with_a_note(
     node: Harness, server: Server, other_host: Server
 ) -> None:

@@ -50,9 +50,9 @@ def with_secrets(
 def _parsed(text: str, reference: Reference) -> set[URL]:
     """Return the URL as it is sent, and with the usual escapes, as a server may quote it."""
     try:
-        url = URL(text)
+        sent, url = url_as_written(text), URL(text)
         if url.scheme in ("http", "https") and url.host and url.port and " " not in text:
-            return {url, url_as_written(text)}
+            return {url, sent}
     except ValueError:  # its message would quote the secret
         pass
     raise Unresolved(f"http.url: {reference.source} {reference.value} must give a URL like https://host/path")
