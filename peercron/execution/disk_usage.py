@@ -20,12 +20,15 @@ WRITTEN_BYTES_MIN: Final = 64 * 1024
 
 
 class DiskUsage:
-    """The room on the disk of `folder` at the start of an attempt, and what `pid` and its descendants had written."""
+    """The room on the disk of `folder` at the start of an attempt, and what `pid` and its descendants had written.
 
-    def __init__(self, folder: str | Path, pid: int) -> None:
-        self._folder, self._pid = Path(folder), pid
+    `is_childless`: the process is known to have no descendants yet, which spares the search for them.
+    """
+
+    def __init__(self, folder: str | Path, pid: int, *, is_childless: bool = False) -> None:
+        self._folder, self._pid = folder, pid
         self._before = self._measure()
-        self._written_before = _written(pid)
+        self._written_before = _written(pid, is_childless=is_childless)
 
     def has_filled_disk(self, *, is_full: bool = False, is_hidden: bool = False) -> bool:
         """Return whether the disk is full now, and the attempt may be a cause.
@@ -47,7 +50,7 @@ class DiskUsage:
     def _written_since(self) -> int | None:
         first, last = self._written_before, _written(self._pid)
         try:
-            has_device = bool(os.major(self._folder.stat().st_dev))
+            has_device = bool(os.major(os.stat(self._folder).st_dev))
         except OSError:
             return None
         if first is None or last is None:
@@ -62,11 +65,11 @@ class DiskUsage:
             return None
 
 
-def _written(root: int) -> tuple[int, int] | None:
+def _written(root: int, *, is_childless: bool = False) -> tuple[int, int] | None:
     """Return the bytes that a tree of processes has written to disks, and to anything. None: that is unknown."""
     to_disks = to_anything = 0
     # A parent inherits the counts of a child that it reaps. So it is read later, and nothing is missed.
-    for pid in (*[each.pid for each in reversed(descendants(root))], root):
+    for pid in (root,) if is_childless else (*[each.pid for each in reversed(descendants(root))], root):
         try:
             with open(f"/proc/{pid}/io", "rb", buffering=0) as file:
                 words = file.read(4096).split()

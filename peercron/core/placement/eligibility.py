@@ -28,7 +28,7 @@ def eligible(state: ClusterState, definition: Definition, *, minds_limit: bool =
     """
     if state.stage is not None and state.stage.ending:
         return []
-    nodes = each_node_for(state, definition)
+    nodes, minds_limit = each_node_for(state, definition), minds_limit and bool(per_node_of(state, definition))
     return [member for member in nodes if not ineligibility(state, definition, member, minds_limit=minds_limit)]
 
 

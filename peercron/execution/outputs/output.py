@@ -13,7 +13,6 @@ from peercron.execution.constants import OUTPUT_CHUNK_BYTES
 from peercron.execution.outputs.backlog import Backlog
 from peercron.execution.outputs.pieces import read_pieces, size_of
 from peercron.execution.outputs.segments import REST_IS_LOST, SegmentWriter
-from peercron.first_use import lazy_pattern
 from peercron.formats.outputs.short_form import END_BYTES_MAX
 from peercron.system.redaction.masking import Mask, MaskedStream
 
@@ -22,7 +21,8 @@ RETRY_MS = 1_000
 #: If a tail is only part of the output, it begins with this line, which says how many earlier bytes are missing.
 _CUT_LINE = "... {} bytes before this ...\n"
 #: If the error line of a failure is among these bytes, it follows.
-_CUT = lazy_pattern(rf"\.\.\. (\d+) bytes before this \.\.\.\n(?:{re.escape(KEPT_MARK)}.*\n)?")
+#: Compiled at the import, or else each shepherd would compile it for its first attempt.
+_CUT = re.compile(rf"\.\.\. (\d+) bytes before this \.\.\.\n(?:{re.escape(KEPT_MARK)}.*\n)?")
 _CUT_LINE_BYTES_MAX = len(_CUT_LINE.format(2**63))
 #: A tail should not start in the middle of a line. So up to this many bytes are skipped to reach the next line.
 _PARTIAL_LINE_BYTES_MAX = 256

@@ -130,16 +130,24 @@ class ServedAttempt:
     """One attempt, or one wait of a class process for an attempt.
 
     `waiting_launch`: the launch with which the class process waits again afterwards. None: it ends with the attempt.
+    `is_childless`: the shepherd has no process yet.
     """
 
-    def __init__(self, launch: Launch, context: GuardianContext, waiting_launch: Launch | None = None) -> None:
+    def __init__(
+        self,
+        launch: Launch,
+        context: GuardianContext,
+        waiting_launch: Launch | None = None,
+        *,
+        is_childless: bool = False,
+    ) -> None:
         self.launch, self.waiting_launch, self._context = launch, waiting_launch, context
         self.output = Output(f"{context.outputs}/{launch['key']}.log", launch.get("output_bytes_max", 0))
         self.mask = NO_MASK
         self.memory = MemoryLimit(launch.get("memory", 0), context.cgroups)
         self.groups = ProcessGroups()
         self.usage = Usage()
-        self._disk_usage = DiskUsage(context.outputs, os.getpid())
+        self._disk_usage = DiskUsage(context.outputs, os.getpid(), is_childless=is_childless)
         self._has_filled_disk = False
         self.start = AttemptStart()
         self.end = AttemptEnd()

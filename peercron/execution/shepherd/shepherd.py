@@ -149,7 +149,7 @@ class Shepherd:
         self._files = CommandFiles()
         self._tree = ProcessTree(self._command, launch)
         #: Is replaced when a class process gets an attempt, and when it begins to wait again.
-        self._attempt = ServedAttempt(launch, self._context)
+        self._attempt = ServedAttempt(launch, self._context, is_childless=True)
 
     def run(self) -> bool:
         """Start the command, wait until the attempt has ended, and report the result.

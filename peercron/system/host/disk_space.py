@@ -35,7 +35,7 @@ class DiskSpace(NamedTuple):
         return self.spare_bytes < 0 or self.lacks_inodes()
 
 
-def disk_space(place: Path | int) -> DiskSpace:
+def disk_space(place: str | Path | int) -> DiskSpace:
     """Measure the file system of a path or of an open file. Raises OSError. Needs POSIX."""
     disk = os.statvfs(place)
     free_bytes, total_bytes = disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize

@@ -6,18 +6,22 @@ import ipaddress
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from typing import Any
 
 from peercron.first_use import lazy_pattern
 from peercron.system.redaction.credentials import shown_address
 
 PORT_MAX = 65_535
+#: A node splits its own address for each run.
+ADDRESSES_KEPT = 16
 LOOPBACK = "127.0.0.1"
 NAME_PATTERN = lazy_pattern(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _HOST_PATTERN = lazy_pattern(r"[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?)*\.?")
 _UNSPECIFIED = ("0.0.0.0", "::")  # noqa: S104 - these addresses are only rejected or replaced
 
 
+@lru_cache(maxsize=ADDRESSES_KEPT)
 def split_address(text: str) -> tuple[str, int]:
     """Split "host:port" or "[IPv6]:port". Return the host in lower case without brackets, and the port.
 
