@@ -11,6 +11,7 @@ import sys
 
 import pytest
 
+import peercron
 from peercron.client import Connection
 from peercron.client.node_directory import STDERR, read_record
 from peercron.execution.process_attempts import file_stem
@@ -145,7 +146,7 @@ def test_the_next_process_replaces_a_node_with_another_library(app, tmp_path):
 
 def with_own_copy(app, tmp_path):
     """Start with a copy of peercron. Returns a function that gives that copy another version."""
-    shutil.copytree(ROOT / "peercron", tmp_path / "lib/peercron")
+    shutil.copytree(peercron.__path__[0], tmp_path / "lib/peercron")
     start(app)
     path = tmp_path / "lib/peercron/version.py"
     return lambda version: path.write_text(f"{path.read_text()}\n__version__ = {version!r}\n")
@@ -167,7 +168,7 @@ def test_the_node_does_not_give_way_to_an_older_release(app, tmp_path):
 
 
 def test_jobs_go_on_while_the_code_is_deleted_and_the_server_loads_when_it_is_back(app, tmp_path):
-    shutil.copytree(ROOT / "peercron", tmp_path / "lib/peercron")
+    shutil.copytree(peercron.__path__[0], tmp_path / "lib/peercron")
     start(app)
     until(lambda: len(app.calls) >= 2, "a second run")
     (tmp_path / "lib").rename(tmp_path / "away")
