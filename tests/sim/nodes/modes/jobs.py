@@ -192,7 +192,8 @@ def fed(rng: random.Random, names: Names) -> list[Definition]:
     del names
     task = chance(0.01, 1.5, fails=rng.choice((0.1, 0.3)))
     more = {"queue": f"{NAMESPACE}/{FED_QUEUE}", "concurrency": Concurrency(per_node=rng.choice((1, 2)))}
-    return [job(rng, "fed", ManualTrigger(), task, **more)]
+    pauses = Retry(base_ms=1_000, cap_ms=8_000)  # with the default ones, an item can outwait the simulation
+    return [job(rng, "fed", ManualTrigger(), task, retry=pauses, **more)]
 
 
 FAMILIES: dict[str, Callable[[random.Random, Names], list[Definition]]] = {
