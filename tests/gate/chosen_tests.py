@@ -79,6 +79,7 @@ FEATURES = (
 #: At least one test of each other folder, in each of its tiers.
 OF_FOLDERS = (
     "tests/alerts/test_senders.py",
+    "tests/benchmarks/test_orders.py",
     "tests/benchmarks/test_programs.py::test_each_listed_program_can_be_imported",
     "tests/cli/cluster/test_demo.py",
     "tests/cli/coordination/test_locks.py",
@@ -90,6 +91,7 @@ OF_FOLDERS = (
     "tests/client/launcher",
     "tests/client/test_sync.py",
     "tests/core/commands/test_declaration.py",
+    "tests/core/schedule/test_systemd_timers.py",
     "tests/daemon/background/test_outage_alerts.py",
     "tests/daemon/doctor/test_certificates.py",
     "tests/daemon/http/test_alerts.py",
@@ -131,6 +133,7 @@ OF_FOLDERS = (
     "tests/system/host/test_exec_errors.py",
     "tests/system/net/tls/test_certificates.py",
     "tests/system/redaction",
+    "tests/system/shell/test_escaped_percent.py",
     "tests/system/test_linux.py",
     "tests/testing/test_inline_calls_in_django.py",
     "tests/worker/test_outputs_and_checks.py",
