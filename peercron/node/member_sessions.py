@@ -209,7 +209,7 @@ class NodeSessions:
         Until the node has a lease again, it cannot start runs, except in mode slice.
 
         Called after each turn of the consensus loop. Heartbeats cause turns often enough that the expiry needs no timer
-        of its own. An only member pauses them only while no worker and no attempt can expire.
+        of its own. An only member pauses them only while no other session and no attempt can expire.
         """
         leader = self._driver.replica.kernel.leader
         if leader != self._leader:

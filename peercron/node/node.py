@@ -663,7 +663,9 @@ class Node:
     def _is_idle(self) -> bool:
         """Return whether one turn at each tick is enough. The times of sessions and attempts are counted in turns."""
         state = self.machine.state
-        return self.sessions.is_endless and not state.workers and not any(state.live_attempts.values())
+        if not self.sessions.is_endless or state.workers or any(state.live_attempts.values()):
+            return False
+        return sum(member.open for member in state.members.values()) == 1  # a removed member's session must expire
 
     def _session_reported(self, session: int) -> None:
         self.sessions.session_reported(session)

@@ -87,3 +87,20 @@ def test_each_call_runs_while_a_cluster_of_one_grows_and_shrinks(seed: int, monk
     site.require(lambda: not site.state.runs and not any(site.state.items.values()), "the end of all calls")
     assert scene.cluster.findings == []
     assert len({one.run_id for one in scene.cluster.ran if one.succeeded}) >= scene.calls
+
+
+def test_the_only_member_rests_only_after_the_session_of_a_removed_one_has_expired() -> None:
+    scene = Lone()
+    site = scene.site
+    (only,) = site.voters
+    dead, alive = site.new_voter("dead"), site.new_voter("alive")
+    dead.switch_on()
+    alive.switch_on()
+    site.require(lambda: len(only.node.driver.replica.committed_configuration.voters) == 3, "the joins")
+    site.require(lambda: all(map(serves, site.voters)), "all sessions")
+    ids = {host: host.node.member_id for host in (dead, alive)}
+    dead.switch_off()
+    for host, member_id in ids.items():
+        site.remove(host, member_id)
+    site.require(lambda: only.node.driver.rests, "the rest of the only member")
+    assert [id_ for id_, member in site.state.members.items() if member.open] == [only.node.member_id]
