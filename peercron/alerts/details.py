@@ -106,7 +106,8 @@ class Details:
 
     def lines(self, *, with_output: bool) -> list[str]:
         quoted = self.output if with_output else ()
-        error = [f"error: {self.error}"] if self.error and [line.strip() for line in quoted] != [self.error] else []
+        labelled = f"error: {self.error.removeprefix('error: ')}"
+        error = [labelled] if self.error and [line.strip() for line in quoted] != [self.error] else []
         if self.output and not quoted and not error:
             error = [f"last output: {clipped(self.output[-1].strip(), ERROR_CHARS_MAX)}"]
         return [*self.facts, *error, *(f"  {line}" for line in quoted), *self.closing]

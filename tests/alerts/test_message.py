@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import pytest
 
-from peercron.alerts.details import Context
+from peercron.alerts.details import Context, Details
 from peercron.alerts.message import Message, message_of
 from peercron.alerts.services import webhook
 from peercron.alerts.wording import title_of
@@ -163,3 +163,8 @@ def test_a_message_names_the_failed_run_also_while_the_next_one_is_live() -> Non
     place(state)
     assert f"\nmore: peercron run show {run.id}\n" in first
     assert told(state, *notices).text == first.replace(f"run retry {run.id}", "job explain backup")
+
+
+@pytest.mark.parametrize("line", ["no disk", "error: no disk"])
+def test_the_line_of_an_error_has_its_label_once(line: str) -> None:
+    assert Details(error=line).lines(with_output=False) == ["error: no disk"]
