@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from threading import Event
@@ -21,7 +22,9 @@ from peercron.client.launcher.node_for_calls import start_if_down
 from peercron.client.program_code import guess_headers
 from peercron.client.request_encoding import Request
 from peercron.clock import SystemClock
-from peercron.errors import ConfigError, Problem, Unreachable
+from peercron.core.names import DEFAULT_NAMESPACE
+from peercron.errors import ConfigError, Problem, Refused, Unreachable
+from peercron.formats.api.caller_headers import OWN_HEADER
 
 TIMEOUT_S: Final = 5.0
 #: The application of each `Node` that has attached. A test may start one before the application makes its own.
@@ -79,6 +82,21 @@ def request_under(rule: RepeatRule, sent: Request) -> Any:
     return _send_when_started(
         lambda connection: connection.request_under(rule, sent), sent.path, TIMEOUT_S, starts_node=True
     )
+
+
+def ask_own_namespace() -> str:
+    """Ask which namespace a name without one means in this program's calls. Raises the errors of `request`."""
+    namespace = DEFAULT_NAMESPACE
+
+    def send(connection: Connection) -> Answer:
+        nonlocal namespace
+        answer = connection.request("GET", "/v1/jobs", params={"limit": 1})
+        namespace = answer.headers.get(OWN_HEADER.lower(), DEFAULT_NAMESPACE)
+        return answer
+
+    with suppress(Refused):  # a token that can read no namespace means `default`
+        _send_when_started(send, "/v1/jobs/", TIMEOUT_S, starts_node=True)
+    return namespace
 
 
 def _send_when_started(

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, cast
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX, KEY_BYTES_MAX
-from peercron.errors import CallFailed, ResultDropped, ResultExpired
+from peercron.core.names import Implied, key_in, short_name
+from peercron.errors import CallFailed, PeercronError, ResultDropped, ResultExpired
 from peercron.jobs.hooks import ENQUEUE_HOOKS, enqueue_hooks
 from peercron.jobs.interfaces import PENDING, Options, Put, Queues
 from peercron.jobs.job_class import name_of
@@ -18,6 +19,7 @@ from peercron.units import Duration
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
+    from peercron.jobs.cluster_queues import ClusterQueues
 
 R = TypeVar("R", covariant=True)
 Status = Literal["queued", "running", "succeeded", "failed", "cancelled", "expired"]
@@ -34,11 +36,17 @@ class HookedQueues:
         self.read, self.read_sync = queues.read, queues.read_sync
 
     async def put(self, queue: str, arguments: object, options: Options) -> Put:
-        with enqueue_hooks(_job_of(queue, options)) as headers:
+        if _is_up_to_cluster(job := _job_of(queue, options)):
+            with _hooks_see_errors(job):
+                job = f"{await _cluster_queues().own_namespace()}/{short_name(job)}"
+        with enqueue_hooks(job) as headers:
             return await self._queues.put(queue, arguments, replace(options, headers=headers))
 
     def put_sync(self, queue: str, arguments: object, options: Options) -> Put:
-        with enqueue_hooks(_job_of(queue, options)) as headers:
+        if _is_up_to_cluster(job := _job_of(queue, options)):
+            with _hooks_see_errors(job):
+                job = f"{_cluster_queues().own_namespace_sync()}/{short_name(job)}"
+        with enqueue_hooks(job) as headers:
             return self._queues.put_sync(queue, arguments, replace(options, headers=headers))
 
 
@@ -48,8 +56,10 @@ def own_queues() -> Queues:
 
 
 def _plain_queues() -> Queues:
-    if LOCAL_QUEUES:
-        return LOCAL_QUEUES[-1]
+    return LOCAL_QUEUES[-1] if LOCAL_QUEUES else _cluster_queues()
+
+
+def _cluster_queues() -> ClusterQueues:
     from peercron.jobs.cluster_queues import OWN_QUEUES  # imported here, because most runs need no HTTP
 
     return OWN_QUEUES
@@ -158,4 +168,19 @@ def call_of(id_: int, queue: str, from_json: Callable[[Any], Any]) -> Call[Any]:
 def _job_of(queue: str, options: Options) -> str:
     """Return the key of the job that is called. The job of a task of Django has the key of its queue."""
     kind = options.callee
-    return queue if kind is None else f"{getattr(kind, 'namespace', 'default')}/{name_of(kind)}"
+    return queue if kind is None else key_in(getattr(kind, "namespace", None), name_of(kind))
+
+
+def _is_up_to_cluster(job: str) -> bool:
+    """Return whether the caller's token decides the namespace of this job."""
+    return isinstance(job, Implied) and not LOCAL_QUEUES
+
+
+@contextmanager
+def _hooks_see_errors(job: str) -> Iterator[None]:
+    """Raise an error of the block inside the hooks, as the error of a put would be."""
+    try:
+        yield
+    except PeercronError:
+        with enqueue_hooks(job):
+            raise

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote
 from weakref import WeakKeyDictionary
 
-from peercron.client import own_cluster
+from peercron.client import application, own_cluster
 from peercron.client.errors import more_informative
 from peercron.client.idempotency import Progress, RepeatRule
 from peercron.client.launcher.node_for_calls import start_if_down
 from peercron.client.program_code import note_jobs_in
 from peercron.client.request_encoding import Request, format_duration, name_path
 from peercron.clock import Clock, SystemClock
-from peercron.core.names import Implied, short_name
+from peercron.core.names import DEFAULT_NAMESPACE, Implied, short_name
 from peercron.errors import Busy, JobNotFound, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.formats.api.caller_headers import MINIMAL
 from peercron.jobs.hooks import headers_json
@@ -58,6 +58,21 @@ class ClusterQueues:
     def __init__(self, clock: Clock | None = None, pause: Callable[[float], object] | None = None) -> None:
         self._clock, self._pause = clock or SystemClock(), pause or (lambda pause_s: threading.Event().wait(pause_s))
         self._progress, self._progress_until_s = Progress(), 0.0
+        #: The last token that a node was asked about, and its namespace.
+        self._own = "", DEFAULT_NAMESPACE
+
+    async def own_namespace(self) -> str:
+        if application.token_of_environment() in ("", self._own[0]):
+            return self.own_namespace_sync()
+        return await (_in_own_thread(self.own_namespace_sync) or asyncio.to_thread(self.own_namespace_sync))
+
+    def own_namespace_sync(self) -> str:
+        """Return the namespace that a name without one means. The first use of a token asks a node."""
+        if not (token := application.token_of_environment()):
+            return DEFAULT_NAMESPACE
+        if token != self._own[0]:
+            self._own = token, self._repeat(own_cluster.ask_own_namespace, self._clock.monotonic() + RETRY_S)
+        return self._own[1]
 
     async def put(self, queue: str, arguments: object, options: Options) -> Put:
         put = partial(self.put_sync, queue, arguments, options)

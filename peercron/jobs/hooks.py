@@ -53,7 +53,7 @@ def _register(hooks: list[Callable[..., Any]], hook: Callable[..., Any]) -> None
 def enqueue_hooks(job: str) -> Iterator[dict[str, str]]:
     """Enter the hooks around `enqueue`, and give the headers of the call. `job`: "namespace/name"."""
     headers: dict[str, str] = {}
-    with _entered(ENQUEUE_HOOKS, job, headers):
+    with _entered(ENQUEUE_HOOKS, str(job), headers):  # a hook gets no subclass of str
         yield _within_limit(job, headers)
 
 

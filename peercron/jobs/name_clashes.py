@@ -16,7 +16,7 @@ from importlib.machinery import PathFinder
 from importlib.util import find_spec
 from typing import NamedTuple
 
-from peercron.core.names import key_in
+from peercron.core.names import key_in, short_name
 from peercron.errors import ConfigError, Problem
 from peercron.jobs.job_class import Job, name_of
 from peercron.jobs.registry import all_jobs, find, name_at_home, target_of
@@ -53,7 +53,8 @@ def check_callee(kind: type[Job], job_with: Callable[[str], Consumer | None]) ->
     for target in targets or sorted(map(target_of, rivals)):  # at the first start, any of them may become the job
         if _is_another(kind, target):
             advice = "give one of them another name, as in @job(name=…), and each a queue of its own"
-            raise ConfigError([Problem(target_of(kind), f"{target} would get its calls from queue {queue}; {advice}")])
+            clash = f"{target} would get its calls from queue {short_name(queue)}"
+            raise ConfigError([Problem(target_of(kind), f"{clash}; {advice}")])
     own_name = target_of(kind) if own_key in found else ""
     return next((target for target in targets if _is_same(kind, target)), own_name)
 

@@ -14,6 +14,7 @@ from click.testing import CliRunner
 import peercron
 from peercron.cli.root import cli
 from peercron.errors import Refused
+from tests.e2e.applications import free_addresses
 from tests.e2e.processes import wait_for
 from tests.e2e.worker_processes import fleet_in, wait_connected
 
@@ -230,3 +231,32 @@ def test_an_application_with_apscheduler_runs_unchanged(team, tmp_path):
         wait_for(lambda: app.poll() or all(word in record.read_text() for word in wanted), "runs of all jobs", 60)
         assert app.poll() is None
     assert {key.partition("/")[0] for key in team.jobs()} == {"shop"}
+
+
+HOOKED = """
+import asyncio, peercron
+
+@peercron.job
+def receipt(): ...
+
+@peercron.around_enqueue
+def tell(job, headers):
+    print(job)
+    try:
+        yield
+    except peercron.errors.Unreachable:
+        print("the hook has seen the error")
+"""
+
+
+@pytest.mark.parametrize("call", ["receipt.enqueue_sync()", "asyncio.run(receipt.enqueue())"])
+def test_an_enqueue_hook_gets_the_key_of_the_job_in_the_namespace_of_its_token(team, tmp_path, call):
+    def printed(token, **environ):
+        command = [sys.executable, "-c", f"from shop import *; {call}"]
+        environ = team.environ(token) | environ
+        return subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, text=True, check=False).stdout
+
+    (tmp_path / "shop.py").write_text(HOOKED)
+    assert printed(team.token("web-server", "data@shop")) == "shop/receipt\n"
+    assert printed(team.token("of-all", "data")) == "default/receipt\n"
+    assert "has seen the error" in printed(team.ci, PEERCRON_ADDR=free_addresses(1)[0])
