@@ -7,23 +7,23 @@ from __future__ import annotations
 
 import sys
 
-#: The first column of the table of promises in the README -> tests that fail if peercron breaks that promise.
+#: The first column of the table of promises in docs/guarantees.md -> tests that fail if peercron breaks that promise.
 #: A start on time can be asserted only in virtual time, so these tests are of the default tier.
 PROMISES = {
     "Each planned start is recorded once: with its outcome, or why it did not run.": (
         "tests/e2e/test_cluster.py::test_random_kills_neither_lose_nor_repeat_runs",
         "tests/e2e/test_policies.py",
     ),
-    "A stall, a slow disk or a cut of the network starts no run twice.": (
+    "A stalled host, a slow disk or a network outage starts no run twice.": (
         "tests/e2e/test_long_runs.py::test_a_job_that_pauses_its_node_with_its_first_command_starts_once",
         "tests/e2e/test_long_runs.py::test_a_long_run_outlives_an_outage[other nodes-stall]",
         "tests/e2e/test_long_runs.py::test_a_long_run_outlives_a_partition",
     ),
-    "A run whose host dies starts again elsewhere.": (
+    "A run whose host dies starts again on another host.": (
         "tests/e2e/test_hung_node.py::test_a_run_on_the_leader_moves_when_the_leader_is_killed_or_hangs",
         "tests/e2e/test_long_runs.py::test_a_run_moves_only_after_its_attempt_is_dead[0s-kill]",
     ),
-    "Two attempts of a run are not alive together, even if a node hangs or is cut off.": (
+    "Two attempts of one run are never alive at the same time, even if a node hangs or is cut off.": (
         "tests/e2e/test_hung_node.py::test_processes_of_a_hung_node_are_dead_before_the_next_attempt_starts",
         "tests/e2e/test_worker_process.py::test_a_run_without_lost_after_is_dead_before_it_moves",
     ),

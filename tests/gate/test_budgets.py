@@ -64,15 +64,13 @@ def test_the_command_of_the_readme_kills_the_leader_of_three_real_nodes():
     assert test in collected("--tier=default", "-m", "not slow", "tests/e2e/test_cluster.py")
 
 
-def test_each_promise_of_the_readme_has_chosen_tests():
-    table = PAGES["README.md"].partition("| promise | condition |\n|---|---|\n")[2].partition("\n\n")[0]
+def test_each_promise_of_the_manual_has_chosen_tests():
+    table = PAGES["docs/guarantees.md"].partition("| promise | condition |\n|---|---|\n")[2].partition("\n\n")[0]
     assert re.findall(r"^\| (.*?) \|", table, re.MULTILINE) == [promise for promise, tests in PROMISES.items() if tests]
 
 
-def test_both_pages_have_the_same_table_of_commands_with_these_budgets():
-    testing, contributing = (PAGES[f"docs/{page}.md"].partition("| when |")[2] for page in ("testing", "CONTRIBUTING"))
-    table = testing.partition("\n\n")[0]
-    assert table == contributing.partition("\n\n")[0]
+def test_the_table_of_commands_states_these_budgets():
+    table = PAGES["docs/testing.md"].partition("| when |")[2].partition("\n\n")[0]
     stated = sorted(int(minutes) * 60 for minutes in re.findall(r"up to (\d+) min", table))
     assert stated == sorted(budget.seconds_max for budget in budgets_of(()))
 

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from tests.repairs.manual_slots import DAY, MINUTE, Slot, is_included, local, slots_of, text, trigger_of
 
 JITTER_MAX = 20 * MINUTE
-#: The cluster keeps so many ended runs of a job with their shards; see docs/guarantees.md.
+#: The cluster keeps so many ended runs of a job with their shards; see docs/reference/limits.md.
 RUNS_KEPT = 20
 #: The kinds of problems that say that work is undone.
 UNDONE = ("failed", "missed", "flow", "unfinished")

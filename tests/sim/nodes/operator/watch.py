@@ -54,7 +54,7 @@ class OperatorWatch:
     # The limits of the promise, as the manual lists them.
 
     def confirmed_down(self, host: str) -> None:
-        """Apply the limit "`confirm-down` names a host on which the attempts still run" of docs/guarantees.md."""
+        """Exempt a `confirm-down` of a host on which the attempts still run, as docs/guarantees.md does."""
         for one in self.alive:
             if one.host == host:
                 self._limits[one.token] = CONFIRMED_DOWN
