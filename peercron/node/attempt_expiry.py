@@ -1,4 +1,14 @@
-"""While this node leads, it loses the disconnected attempts whose `lost_after` is over."""
+"""While this node leads, it loses the disconnected attempts whose `lost_after` is over.
+
+Such an attempt outlives its node's session, and is still dead before the log loses it:
+
+1. The grant has the first value, and the node asks for larger ones. The guardian gets only committed values, and the
+   value is frozen when the session ends. So the node never waits longer than the leader knows.
+2. Every leader sees the end of the session after the node has sent its last confirmed renewal. It then waits for a
+   lease plus the value, and 2 % more, before it proposes `ExpireAttempt`.
+3. The node's next `OpenSession` lists the attempts that it holds, and adopts them. The log orders an adoption and an
+   expiry. An attempt that is not listed counts as dead only if both sessions are of one host.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 `python -m tests.error_lines.failures` runs them all, prints the score, and writes `recorded.json` again. It needs every
 program that the failures name; conda-forge has those that Debian lacks.
+
+The default tier checks the recorded outputs. The tier `root` runs the small programs, and with `--exhaustive` also the
+compilers, which `.ci/install-programs PREFIX --exhaustive` installs. The rules for error lines were fitted to these
+failures, so expect a lower score for other programs.
 """
 
 from __future__ import annotations

@@ -3,13 +3,12 @@
     python -m tests.gate.report run|release|part FOLDER
 
 FOLDER has one file STEP.jsonl from `pytest --results` for each step. `run` is `.ci/run --all`, which must reach every
-test function but those that docs/testing.md lists. `release` must reach the listed ones. A `part` may leave out any.
+test function but those in release_tests.txt. `release` must reach the listed ones. A `part` may leave out any.
 """
 
 from __future__ import annotations
 
 import ast
-import re
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,10 +17,9 @@ from pathlib import Path
 from tests.gate.results import Result, read_results
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = "docs/testing.md"
+RELEASE_TESTS = "tests/gate/release_tests.txt"
 #: The report lists this many of the costliest tests.
 COSTLIEST_MAX = 30
-_LISTED = re.compile(r"^\| `(tests/[\w/]+\.py::\w+)` \|", re.MULTILINE)
 #: A file for another test runner -> the test that starts this runner, and checks how many tests it has run.
 RUN_BY = {
     "tests/testing/django_suite.py": "tests/testing/test_inline_calls_in_django.py::test_the_tests_of_a_project_pass"
@@ -51,12 +49,13 @@ def _test_names(node: ast.AST) -> Iterator[str]:
 
 
 def listed_functions(root: Path) -> set[str]:
-    """Return the functions that only `.ci/release` runs, by the table in the page on testing."""
-    return set(_LISTED.findall((root / PAGE).read_text(encoding="utf-8")))
+    """Return the functions that only `.ci/release` runs."""
+    lines = (root / RELEASE_TESTS).read_text(encoding="utf-8").splitlines()
+    return {line for line in lines if line and not line.startswith("#")}
 
 
 def faults_of_selection(script: str, steps: Steps, root: Path) -> list[str]:
-    """Return a sentence for each function that the script has not reached, or that the page lists wrongly."""
+    """Return a sentence for each function that the script has not reached, or that is listed wrongly."""
     if script == "part":
         return []
     declared, listed = declared_functions(root), listed_functions(root)
@@ -64,9 +63,9 @@ def faults_of_selection(script: str, steps: Steps, root: Path) -> list[str]:
     seen = {result.test.partition("[")[0] for result in counted}
     seen |= {file for file, test in RUN_BY.items() if test in seen}
     reached = {function for function in declared if function in seen or function.partition("::")[0] in seen}
-    faults = [f"{function}: {PAGE} lists it, but it does not exist" for function in listed - declared]
+    faults = [f"{function}: {RELEASE_TESTS} lists it, but it does not exist" for function in listed - declared]
     if script == "run":
-        faults += [f"{function}: {PAGE} lists it for .ci/release, but .ci/run runs it" for function in listed & reached]
+        faults += [f"{function}: {RELEASE_TESTS} lists it, but .ci/run runs it" for function in listed & reached]
     expected = declared - listed if script == "run" else declared & listed
     faults += [f"{function}: no step of .ci/{script} has run it" for function in expected - reached]
     return sorted(faults)

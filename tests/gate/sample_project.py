@@ -19,7 +19,7 @@ def write_project(folder: Path, files: dict[str, str]) -> Path:
     """Write the project with these further files, and return its folder. Each test module gets `import pytest`."""
     ignored = shutil.ignore_patterns("test_*", "__pycache__")
     shutil.copytree(ROOT / "tests/gate", folder / "tests/gate", ignore=ignored)
-    for name, text in ({"pyproject.toml": CONFIGURATION, "docs/testing.md": ""} | files).items():
+    for name, text in ({"pyproject.toml": CONFIGURATION, "tests/gate/release_tests.txt": ""} | files).items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text("import pytest\n" * name.endswith(".py") + text)
     return folder

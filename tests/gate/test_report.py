@@ -8,7 +8,7 @@ from tests.gate.sample_project import write_project
 
 ONE, TWO = "tests/test_a.py::test_one", "tests/test_a.py::test_two"
 MODULE = {"tests/test_a.py": "def test_one(): pass\nasync def test_two(): pass\n"}
-LISTS_TWO = {"docs/testing.md": f"| `{TWO}` | takes an hour |\n"}
+LISTS_TWO = {"tests/gate/release_tests.txt": f"# takes an hour\n{TWO}\n\n"}
 BOTH_PASS = [Result(f"{ONE}[1]", "passed"), Result(TWO, "passed")]
 
 

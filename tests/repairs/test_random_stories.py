@@ -1,4 +1,13 @@
-"""The work of a slot is done once, whatever people do to its job. `tests.repairs.model` has the rules."""
+"""The work of a slot is done once, whatever people do to its job. `tests.repairs.model` has the rules.
+
+A story draws jobs with schedules, zones, calendars, jitter, shards, retries and steps. Then come 40 things that people
+do, such as an edit, a pause, a backfill or the repair that `report` names. A failure prints the story. With
+`--only-exhaustive` there are 2,000 stories of each kind.
+
+The model checks its rules after each command. At the end, when nothing fails any more, each slot that was due must have
+an entry, and following `report` must leave nothing open and repeat no success. If the model and the code differ, the
+rules decide. tests/e2e/test_repairs.py repairs a week on three real nodes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,19 @@
-"""Consensus mutants. Each breaks one rule on purpose, and the simulator or a test must notice the broken rule."""
+"""Consensus mutants. Each breaks one rule on purpose, and the simulator or a test must notice the broken rule.
+
+The rules are of this kind:
+
+- There is at most one leader in a term.
+- Term and vote are durable before any message that depends on them.
+- No entry at or below the commit index is cut.
+- A leader commits by counting only entries of its own term.
+- A member votes only for a log that is at least as new as its own.
+- A configuration acts when it is appended, and only one changes at a time.
+- An acknowledged write is durable on a majority.
+- Every entry is applied once, in the same order everywhere.
+- A read sees every write that was acknowledged before it began. A deposed leader cannot answer it.
+- Fencing tokens grow.
+- A lease ends for its holder before it ends for the others.
+"""
 
 from __future__ import annotations
 

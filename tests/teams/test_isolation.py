@@ -1,4 +1,22 @@
-"""Each team's answers and rows are the same with and without the other team. docs/testing.md describes the stories."""
+"""Each team's answers and rows are the same with and without the other team.
+
+Two teams use the same job names, owners, error lines and idempotency keys, and each also sends the other's names and
+ids. Each request goes to two clusters: one with both teams, and one with its team alone. The checks are these:
+
+1. A team's answers, rows and alerts are equal in both clusters. Exempt are totals of the state, cursors of runs and
+   history, and the change numbers of application jobs.
+2. A valid request succeeds with any scope that is enough, and is refused without one.
+3. A refusal changes nothing. Exempt are a lock's wait that is over and a webhook's skipped run, which both get 409.
+4. No attempt of a team's definition reaches a member, and no answer has a stored secret or a channel's target.
+5. Namespaces that share a lock, pool, queue or flow learn no name of each other's jobs and runs, except from `after`.
+
+A test fails until each addition to peercron is entered here:
+
+- a route in `objects` with a valid request, or in `lists`; a parameter of a list in `lists.VALUES`;
+- a key of a job in `definitions`, as harmless or as a crossing;
+- a check of rights as a case that fails without it. `mutants` finds checks by the names of their functions, so enter a
+  new function there.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,16 @@
-"""The commands of the core's tests give the same results and states as in a release."""
+"""The commands of the core's tests give the same results and states as in a release.
+
+    export PEERCRON_TEST_RECORDINGS=$(mktemp -d)
+    pytest --tier default tests/core                  # records its commands into that folder
+    pytest tests/upgrade/test_recorded_commands.py    # applies them in the wheels of releases, and in this code
+
+This replay finds a change of `apply` that lacks a rule. It reduces the commands to the level of the release, and
+compares the result and the whole state after each. Without recordings, it first runs tests/core itself. Without
+`--exhaustive`, it shortens the long recordings, and gives older releases only a few short ones.
+
+Each rule from level 5 on is also switched on one level too early. Then the replay must differ, or one of
+`early_rules.TESTS` must fail. `python -m tests.upgrade.early_rules` says which check notices each rule.
+"""
 
 from __future__ import annotations
 

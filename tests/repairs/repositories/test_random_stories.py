@@ -1,4 +1,10 @@
-"""A revert undoes a commit, and `apply` hides nothing, whatever two teams do. `model` and `notes` have the rules."""
+"""A revert undoes a commit, and `apply` hides nothing, whatever two teams do. `model` and `notes` have the rules.
+
+Each team has a repository. A story draws commits, reverts, partial applies, prunes, renames, hot fixes, pauses by hand,
+files without an owner, renamed owners, copied jobs and edited exports. Each `apply` goes through the real command line.
+At the end all days are backfilled. Then each step must have succeeded once for each slot, each item must be done or
+have had all its deliveries, and `report` must name no further repair.
+"""
 
 from __future__ import annotations
 
