@@ -2,7 +2,7 @@
 """Builds a deb and an rpm of this checkout, with their own Python, for the architecture of this machine.
 
 It needs micromamba and strip, and no root. It builds the deb if dpkg-deb is installed, and the rpm if rpmbuild is.
-docs/packages.md describes the packages.
+docs/install.md#build-the-package describes the packages.
 """
 
 # ruff: noqa: T201 - the program prints its steps and results

@@ -1,6 +1,7 @@
 """A new user installs the packages on fresh Debian systems without Python, with the commands of the manual.
 
 Each host boots systemd in namespaces of its own. Their bridge is in a further one, so no traffic can leave.
+The rpm runs with Debian's `rpm --nodeps`, so its dependencies, `dnf`, SELinux and FIPS mode are not tested.
 """
 
 # ruff: noqa: T201 - `pytest -s` shows the session
@@ -90,6 +91,7 @@ def enter(host: Host, line: str, text: str = "") -> str:
 def manual(pattern: str) -> str:
     """Return the first command of the manual that matches, without its comment."""
     page = (REPOSITORY / "docs" / "install.md").read_text()
+    page = page.replace("/opt/peercron/bin/peercron", "peercron")  # as the page says for the package
     lines = re.findall(r"(?m)^(?:[a-z,]+\$ )?(sudo .*?)(?: +#.*)?$", page)
     return next(line for line in lines if re.fullmatch(pattern, line))
 

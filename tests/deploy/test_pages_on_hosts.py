@@ -21,7 +21,7 @@ from tests.deploy.lan import Lan, check, running
 from tests.deploy.systemd_host import Host, boot, require_hosts
 from tests.e2e.page_examples import Outcome
 from tests.e2e.processes import WaitTimedOut, wait_for
-from tests.style.docs_pages import code_blocks
+from tests.style.docs_pages import PAGES, code_blocks
 from tests.style.project_tools import ROOT
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(900)]
@@ -54,10 +54,14 @@ class Site:
             host.run("mkdir /root/work && cat > /usr/bin/sudo && chmod +x /usr/bin/sudo", '#!/bin/sh\nexec "$@"\n')
         return self._hosts[name]
 
-    def follow(self, page: str) -> None:
-        """Write the files of a page on host a, and enter its commands."""
+    def follow(self, page: str, *headings: str) -> None:
+        """Write the files of a page on host a, and enter its commands. With `headings`, follow only these sections."""
+        sections = {text.partition("\n")[0]: text for text in PAGES[page].split("\n## ")}
+        chosen = "".join(sections[heading] for heading in headings) or PAGES[page]
         count = 0
         for block in code_blocks(page):
+            if block.text not in chosen:
+                continue
             if block.file_name:
                 self.host("a").run(f"cat > /root/work/{block.file_name}", block.text)
             parts = _COMMAND.split(block.text)[1:] if block.language == "text" else []
@@ -102,7 +106,7 @@ def test_production_gives_a_closed_cluster_with_alerts_metrics_and_backups(site:
     check(*site.lan.enter, "ip", "address", "add", f"{OUTSIDE}/24", "dev", "lan")
     services, log = Path(__file__).with_name("outside_services.py"), tmp_path / "outside"
     with running(*site.lan.enter, sys.executable, services, OUTSIDE, ready="listening", log=log):
-        site.follow("docs/production.md")
+        site.follow("docs/install.md")
         assert "<ops@example.org>" in log.read_text()
         wait_for(lambda: " /ping/peercron " in log.read_text(), "a call to the watcher", 90)
     for name in "abc":
@@ -115,7 +119,7 @@ def test_production_gives_a_closed_cluster_with_alerts_metrics_and_backups(site:
 
 @pytest.mark.long
 def test_a_cluster_is_installed_and_upgraded_and_its_dead_voter_is_replaced(site: Site) -> None:
-    site.follow("docs/install.md")
+    site.follow("docs/install.md", "Install the service", "Install a worker")
     drop_in = next(block.text for block in code_blocks("docs/install.md", "sh") if "ReadWritePaths" in block.text)
     site.host("c").run(drop_in)  # it lacks the folder
     site.host("b").run(f"install -d /home/shop && install -d -o peercron /home/shop/exports && {drop_in}")

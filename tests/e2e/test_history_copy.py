@@ -13,7 +13,7 @@ from peercron.clock import ManualClock
 from peercron.node.history.history_file import HistoryFile, Retention
 from tests.node.history.rows import MONDAY, row
 
-MANUAL = Path(__file__).parents[2] / "docs" / "backups.md"
+MANUAL = Path(__file__).parents[2] / "docs" / "recovery.md"
 #: The file is so large that the writer commits many times during one copy.
 ROWS, TEXT = 20_000, "x" * 900
 COPY_S_MAX = 20
