@@ -1,7 +1,8 @@
 """The chart installs and upgrades on a real control plane, and its pods form a cluster that survives updates.
 
 The tests with the fixture `cluster` run the image on a real kubelet. The others have only the control plane, so that
-they can choose the hosts, and which pods are ready.
+they can choose the hosts, and which pods are ready. No test has several real hosts, a storage driver, a registry
+or limits of resources. For OpenShift, Istio and Argo CD, the tests check only `helm template` and a uid without a name.
 """
 
 from __future__ import annotations
@@ -229,7 +230,8 @@ def container_status(pod):
 
 def manual(word):
     """Return the first block of commands in the manual that has this word."""
-    return next(block.text for block in code_blocks("docs/kubernetes.md", "sh") if word in block.text)
+    pages = ("docs/kubernetes.md", "docs/reference/kubernetes-rules.md")
+    return next(block.text for page in pages for block in code_blocks(page, "sh") if word in block.text)
 
 
 @pytest.fixture(scope="module")
