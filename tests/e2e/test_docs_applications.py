@@ -241,7 +241,7 @@ def test_the_first_program_of_0_3_0_works_unchanged_and_makes_four_calls_at_once
 @pytest.mark.parametrize(
     ("pages", "classes", "functions"),
     [
-        (("docs/python.md", "docs/python-tests.md"), "search_jobs", "report_jobs"),
+        (("docs/python-tests.md", "docs/python.md"), "search_jobs", "report_jobs"),
         ((f"{OLD}/python.md",), "shop_jobs", "mail_jobs"),
     ],
 )
