@@ -66,7 +66,8 @@ from peercron.system.config.settings import Settings
 from peercron.system.host.atomic_files import make_folders, write_atomically
 from peercron.system.host.file_status import exists
 
-#: An unreadable frame may have held a restore. So a recovery skips this many generations beyond all that it can find.
+#: An unreadable frame of the log may have held a restore, which starts a generation. So a recovery skips this many
+#: generations beyond the highest one that the readable files show.
 SKIPPED_GENERATIONS: Final = 2
 _CLUSTER_NAME: Final = lazy_pattern(r'"cluster": "([\w.-]+)-[0-9a-f]{12}"')
 
@@ -78,7 +79,7 @@ class Offer:
     state: ClusterState
     #: The log had at least this many later entries.
     lost_entries: int
-    #: True: it had no others.
+    #: True: `lost_entries` is the exact number, and not only a lower bound.
     is_loss_known: bool
     #: None: the state comes from the log.
     backup: Backup | None = None
@@ -113,7 +114,7 @@ class Remains:
         """Whether the member was the only voter, so that no other one can have led its cluster."""
         if self.seat is None or self.configuration.voters != (self.seat.id,):
             return False
-        # The change that added other members may be unreadable. Their proposals then tell of them.
+        # The entry that added other members may be unreadable. So also look for later proposals of unknown members.
         part = self.log.intact_part(was_alone=False)
         later = self.log.entries_after(max(self.configured_at, part.last_index if part else 0))
         return all(self.configuration.seat(proposal.member) for proposal in _proposals(later))
@@ -296,7 +297,7 @@ class DamagedMember:
         return new.parent
 
     def _begin_lost_time(self, state: ClusterState, generation: int, through_ms: int) -> None:
-        """Tell the state of the successes that the history or a readable entry of the log has after it.
+        """Record in `state` the runs that succeeded after it, according to the history and the readable log entries.
 
         `generation` is the one that the state had. In a later one, a uid may mean a job of another cluster.
         """

@@ -78,7 +78,9 @@ class Listeners:
         is_needed = not all(map(_is_fixed, self._ports))
         members = frozenset(split_address(member)[0] for member in self._members())
         if is_needed and self._looked_up_for is not None and len(set(self._members())) <= 1:
-            own = host_addresses()  # a thread would wake an idle node five times, and a wait costs this one no lease
+            # Call this in the event loop: a thread would wake an idle node five times. Blocking is harmless here,
+            # because the only member of a cluster cannot lose its lease.
+            own = host_addresses()
         else:
             own = await asyncio.to_thread(host_addresses) if is_needed else frozenset()
         if (own, members) != self._looked_up_for or self._clock.monotonic() >= self._next_look_up_s:
@@ -120,7 +122,7 @@ class Listeners:
                 named |= {source_towards(ip) for each in members for ip in self._resolved.get(each, ())} - {""}
                 further = set(own) if port.is_guarded() and self._is_own_name(name) else further
             elif own and not any(ip in own or is_loopback(ip) or is_unspecified(ip) or "%" in ip for ip in named):
-                # DNS is behind the host, or ahead of it.
+                # The name resolves to none of the host's addresses: DNS or the host has changed first. Retry soon.
                 self._next_look_up_s = min(self._next_look_up_s, self._clock.monotonic() + RETRY_S)
                 further = self._open.get(port.address, further) & own
             self._listen_at(port, named, further)
@@ -154,5 +156,8 @@ def _name(port: Port) -> str:
 
 
 def _is_fixed(port: Port) -> bool:
-    """Return whether the port's addresses are always the same. A socket outlives the absence of its address."""
+    """Return whether the port is set to an IP address or to loopback, so that its sockets never need to change.
+
+    A listening socket stays valid while the host temporarily lacks its address.
+    """
     return is_ip_address(_name(port)) or is_loopback(_name(port))

@@ -70,7 +70,7 @@ def _as_only_member(settings: Settings, read: ReadSettings) -> Settings | None:
     """Return the settings with the node's given or last address, if its log has no other member. Otherwise None."""
     if settings.expect:  # the last address of a replica may now be that of another one
         return None
-    # The default data directory depends on the address, so each of the peers may be the one.
+    # The default data directory depends on the node's address, which may be any of the peers. So try each one.
     for address in filter(None, (settings.self_address, last_address(settings.data_dir), *settings.peers)):
         with suppress(PeercronError, OSError):
             found = settings if settings.self_address else read(address)
@@ -121,5 +121,5 @@ async def next_address(
             if found.self_address == settings.self_address:
                 settled = own
             elif (candidate := found.self_address) and candidate == before:
-                # The defaults of both depend on the address.
+                # Keep the data directory and the name, because their defaults would change with the address.
                 return replace(found, data_dir=settings.data_dir, name=settings.name)

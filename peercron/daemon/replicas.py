@@ -112,8 +112,8 @@ class Replica:
     async def call_new_replicas(self) -> None:
         """Keep new replicas from founding a second cluster. Runs for ever, and must go on while the node stops.
 
-        DNS drops the old replicas of an update before they have finished their work. A replica that is asked remembers
-        the caller, and asks in return.
+        In a rolling update, DNS drops the old replicas before they have finished their work, so the new replicas cannot
+        find them. The leader therefore contacts each new replica, which remembers the caller and contacts it in return.
         """
         while self._names:
             await self._call_if_hidden()

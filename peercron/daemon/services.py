@@ -39,9 +39,10 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 LOOK_EVERY_S: Final = 1.0
-#: After this many looks a changed history file is read, as its copier would. That finds one that was deleted.
+#: At every READ_LOOKS-th check, the node reads its history file if that has changed, as `history_copier` would. This
+#: detects a file that was deleted.
 READ_LOOKS: Final = 5
-#: With more jobs, the second stage costs less than the looks at them.
+#: With more jobs than this, the node starts the second stage, which costs less than checking all jobs again and again.
 JOBS_MAX: Final = 2_000
 #: An output that has ended this long before a job got its `mailto` is not mailed; see `output_sender.LOOK_EVERY_S`.
 MAILED_MS: Final = 10_000
@@ -64,7 +65,7 @@ class Services:
         self._senders: BackgroundTasks | None = None
         self._server: Server | None = None
         self._starting, self._watching = asyncio.Lock(), AsyncExitStack()
-        #: Whether the last look has found a need for the second stage, and the instant of the last that has not.
+        #: Whether the second stage is needed, and the time of the last check that found it unneeded.
         self._is_needed, self._needless_ms = False, 0
         self._looks, self._index, self._has_forks = 0, -1, False
         self._read_marks: object = None

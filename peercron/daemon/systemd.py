@@ -33,7 +33,8 @@ STOP_S: Final = 90
 log = logging.getLogger(__name__)
 
 IDLE_CHECK_S: Final = 0.1
-#: Slices and standby runs never end by themselves, and the process must get the update all the same.
+#: The longest wait for an idle moment to restart in. Slices and standby runs never end by themselves, and the process
+#: must still restart to load the updated library.
 WAIT_MAX_S: Final = 3_600
 
 

@@ -177,7 +177,8 @@ def _wait_again(code: int, shepherd: ShepherdSocket, own: ProcessExit) -> dict[s
 
 def _exit(code: int, work: dict[str, Any], shepherd: ShepherdSocket, own: ProcessExit) -> NoReturn:
     """Exit after this work."""
-    if "grace_s" not in work:  # a scan, or the work of an older node, whose shepherd would not limit the exit
+    # Without `grace_s`, the work is a scan or comes from an older node, whose shepherd would not kill a slow exit.
+    if "grace_s" not in work:
         exit_at_once(code)
     shepherd.send(ended=code & 0xFF)
     if own.term.has_come:  # the attempt counts as not done, so its threads must not go on with the work
@@ -280,7 +281,8 @@ def _run_in_loop(
         if isinstance(ending, _Stopped):
             raise ending.error
         if ending == 0 and asyncio.all_tasks(loop):
-            shepherd.send(ended=0)  # the time that they take to end does not count towards the timeout
+            # Report the end now, so that the time for cancelling the leftover tasks does not count towards the timeout.
+            shepherd.send(ended=0)
         return ending
     finally:
         names = loop.run_until_complete(_end_left_work())

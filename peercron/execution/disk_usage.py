@@ -13,7 +13,7 @@ from typing import Final
 from peercron.execution.host_processes import descendants
 from peercron.system.host.disk_space import DiskSpace, disk_space
 
-#: An attempt is a cause if it has written one in SHARE bytes of the room that is gone since its start.
+#: An attempt counts as a cause of a full disk if it has written at least 1/SHARE of the space used up since its start.
 SHARE: Final = 100
 #: Fewer bytes are never a cause.
 WRITTEN_BYTES_MIN: Final = 64 * 1024

@@ -68,7 +68,8 @@ class RedirectChain:
 
     def _becomes_get(self, status: int, target: URL) -> bool:
         if status == 301 and self.method == "POST":
-            # A URL that was called has not moved: it shows its result so, and another POST would repeat the work.
+            # A redirect to a URL that this call has already requested is no move: the server points to the result of
+            # the POST. A second POST would repeat the work.
             return not self._is_within_host(target) or target.with_user(None) in self._earlier
         return (status == 303 and self.method != "HEAD") or (status == 302 and self.method == "POST")
 

@@ -337,7 +337,8 @@ class Supervisor:
     def wait_for_calls_s(self) -> float:
         """Return how much longer a halted node should stay for its HTTP and TCP calls. 0: it has none, or must go.
 
-        Meanwhile no next node can adopt the other attempts. So these keep half of their `lost_after` for that.
+        While this node stays, no successor can adopt its other attempts. So it waits for at most half of their
+        `lost_after`, and leaves the other half for the adoption.
         """
         calls = {key for key, spec in self._running.items() if isinstance(spec.task, HttpTask | TcpTask)}
         if self._halted_s is None or not calls - self._ready.keys():

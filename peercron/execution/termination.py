@@ -59,7 +59,8 @@ class Termination:
     def _send_term(self) -> None:
         """Send TERM to all descendants. When they have ended, send it to those that they forked just before it came.
 
-        If one has a handler, a new process may be part of its cleanup, which a TERM would interrupt.
+        There is no second round if a signalled process has a handler for TERM. A new process may then be part of that
+        handler's cleanup, which a TERM would interrupt.
         """
         if self._may_clean_up:
             return

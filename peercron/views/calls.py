@@ -30,7 +30,7 @@ def is_pending(state: ClusterState, queue: str, id_: int) -> bool:
 
 
 def queue_of_call(state: ClusterState, queue: str, id_: int) -> str:
-    """Return the queue to which a call was moved from this one, if the reader sees it, or else this one."""
+    """Return the queue that has the call now: `queue`, or a visible queue to which its calls were moved."""
     row, key, seen = state.call_results.get(id_), queue, set[str]()
     while key in state.queues and key not in seen and sight_of(state).key(key):
         if id_ in state.items.get(key, ()):
@@ -81,7 +81,8 @@ def _why_held_up(state: ClusterState, queue: str, item: Item, run: Run | None, n
         return wait.sentence if wait is not None else words(WAITS_FOR_FLOWS) * bool(waits_for_flow(state, run))
     job = consumer_of(state, queue) if state.pools and item.not_before_ms <= state.now_ms else None
     if job is None or state.pool_lines.get(job.definition.pool, {}).keys().isdisjoint(state.live_runs.get(job.uid, ())):
-        return ""  # no run keeps the job's turn in a pool, so the obstacle is another one, such as a missing node
+        # No run of the job waits for a pool, so the item has another obstacle, such as a missing node.
+        return ""
     return reason_of_items(state, job, now_ms)
 
 

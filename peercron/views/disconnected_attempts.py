@@ -114,7 +114,8 @@ def _awaited(state: ClusterState, run: Run) -> Iterator[Run]:
     job = state.jobs.get(run.job_uid)
     if job is None:
         return
-    wait = wait_of(state, run) if job.definition.pool else None  # its size and its rate take turns as the obstacle
+    # For a pool, the stored reason may be stale: the obstacle alternates between the pool's size and its rate.
+    wait = wait_of(state, run) if job.definition.pool else None
     code = code_of(run.reason) if wait is None else wait.code
     ids: Iterable[str] = ()
     if code in ("lock_held", "lock_queue"):

@@ -48,7 +48,10 @@ def notes_on_namespace(state: ClusterState, row: Namespace) -> list[str]:
 
 
 def _on_first_settings(row: Namespace, jobs: Sequence[Definition]) -> Iterator[str]:
-    """Yield the notes on present jobs. The runs on workers have had a team's limits before."""
+    """Yield notes on how a namespace's first settings affect the jobs that it already has.
+
+    Jobs on workers lose no rights, because their runs already have the limits of a team.
+    """
     if keys := [job.key for job in jobs if not job.workers and not isinstance(job.task, ApplicationTask)]:
         yield (
             f"the runs of {_listed(keys)} lose rights: their token now covers only their own run and the data of "
@@ -62,7 +65,10 @@ def _on_first_settings(row: Namespace, jobs: Sequence[Definition]) -> Iterator[s
 
 
 def _on_earlier_team(state: ClusterState, name: str) -> Iterator[str]:
-    """Yield a note on what the name has already. Without a trace, that may well be the present team's."""
+    """Yield a note on the tokens, secrets and other things that already exist under this namespace's name.
+
+    If the state records no unpurged earlier team of this name, they may well belong to the present team.
+    """
     ended = state.ended_namespaces.get(name)
     purge = f"`peercron namespace rm {name} --purge` removes all that; then set the namespace again"
     if ended is not None and not ended.is_purged:

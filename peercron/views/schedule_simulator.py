@@ -58,7 +58,7 @@ from peercron.first_use import dataclass
 
 #: Number of workers in each group of a simulated jobs.toml.
 SIMULATED_WORKERS = 3
-#: The list of a job with `for_each` that has not had one yet.
+#: The simulated `for_each` list of a job that has never had a real list.
 SIMULATED_ELEMENTS = ("1", "2", "3")
 
 

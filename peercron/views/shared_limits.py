@@ -79,7 +79,7 @@ def _item_bytes(state: ClusterState) -> Usage:
 
 
 def _payload_bytes(state: ClusterState) -> Usage:
-    """Count only those of live runs, because the others make room by themselves."""
+    """Return the payload bytes of live runs by namespace. The cluster drops other payloads when it needs room."""
     payloads = state.payloads.items()
     return _summed((namespace_of_uid(state, run_id), each.weight) for run_id, each in payloads if run_id in state.runs)
 

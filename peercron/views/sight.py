@@ -31,7 +31,10 @@ class Sight:
         self._flows: dict[str, bool] = {}
 
     def as_of(self, index: int) -> Sight:
-        """Return the sight for an event of this index: without the namespaces that were then an earlier team's."""
+        """Return the sight for an event at this log index.
+
+        It lacks each namespace that was purged at or after the index, because the event belongs to an earlier team.
+        """
         if not self.state.ended_namespaces:
             return self
         pairs = frozenset(pair for pair in self.rights.confined if purged_index(self.state, pair[1]) < max(index, 1))

@@ -14,7 +14,7 @@ from peercron.views.sight import Sight, sight_of
 
 #: Stands for the foreign key of a moved job, and for a foreign run that has lost a lock.
 ELSEWHERE: Final = "another namespace"
-#: The entries of the audit log that have no namespace, and that their name makes visible.
+#: Kinds of audit entries without a namespace -> whether the reader sees the object that such an entry names.
 CHANGES_BY_NAME: Final[dict[str, Callable[[Sight, str], bool]]] = {
     **dict.fromkeys(("set_pool", "delete_pool"), Sight.pool),
     **dict.fromkeys(("set_calendar", "delete_calendar"), Sight.calendar),

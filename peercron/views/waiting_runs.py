@@ -31,7 +31,8 @@ from peercron.views.sight import sight_of
 from peercron.views.team_advice import whom_to_ask
 
 LOCK_CODES: Final = ("lock_held", "lock_queue", "lock_delayed")
-#: The earliest start of a queue's last item rests on the priorities of this many items. More could only postpone it.
+#: To estimate when a queue's last item can start, only the priorities of this many items are examined. So the estimate
+#: is a lower bound: further items could only make it later.
 EXAMINED_MAX: Final = 1_000
 
 
@@ -127,7 +128,8 @@ def reason_of_items(state: ClusterState, job: Job, now_ms: int = 0) -> str:
     if name not in state.pools:
         return ""
     items, room = queue_index(state, job.definition.queue), pool_room(state, name)
-    ready = items.ready if room else due_items(state, job.definition.queue)  # with room, a group waits only for itself
+    # While the pool has room, an item behind another item of its group waits for that item, not for the pool.
+    ready = items.ready if room else due_items(state, job.definition.queue)
     if ready <= room:
         return ""
     sentence = f"{counted(ready, 'item waits', 'items wait')} for pool {name} of job {short_name(job.key)}"

@@ -28,13 +28,15 @@ log = logging.getLogger(__name__)
 Result = TypeVar("Result")
 
 LOOK_EVERY_S: Final = 2.0
-#: The pause after a backup. For a new member it begins at PAUSE_S_MIN and doubles, because a cluster is set up then.
+#: The pause after a backup. A new member starts with PAUSE_S_MIN and doubles the pause after each backup, because the
+#: state changes often while a cluster is being set up.
 PAUSE_S_MAX: Final = 3_600.0
 #: Also the pause after a failure, and after a comparison that has found no change.
 PAUSE_S_MIN: Final = 60.0
 #: A disk that needs longer for one step counts as failed.
 DISK_S: Final = 300.0
-#: At most this many threads wait for the folder. A dead network disk must not take those that send alerts.
+#: At most this many threads wait for the backup folder. Otherwise a dead network disk could block the whole thread
+#: pool, which also sends the alerts.
 THREADS_MAX: Final = 4
 
 
@@ -44,7 +46,7 @@ class Backups:
     def __init__(self, node: NodePort, clock: Clock) -> None:
         self._node, self._clock = node, clock
         self.folder = backup_folder(node.settings.data_dir, node.settings.backup_dir)
-        #: Where its backups are. The default folder still has those from before `--backup-dir` was set.
+        #: The folders with this member's backups. The default folder keeps those from before `--backup-dir` was set.
         self.folders = tuple(dict.fromkeys((backup_folder(node.settings.data_dir, None), self.folder)))
         self._store = BackupStore(self.folder, node.settings.data_dir)
         self._threads, self._calls = asyncio.Semaphore(THREADS_MAX), Tasks()
@@ -117,7 +119,10 @@ class Backups:
         node.counters.backup_problem, self._saved_index = "", header.index
 
     def _follow_recovery(self) -> None:
-        """Make a backup due if the last one is of the old cluster. After a restore, it could displace a better one."""
+        """Make a backup due now if the last backup is older than the last forced recovery.
+
+        A restore does not make a backup due, because the new backup could displace a better one.
+        """
         index = max((recovery.last_index for recovery in self._node.state.last_recoveries), default=0)
         if self._last is not None and max(self._last.backup.header.index, self._recovered_at) < index:
             self._due_s, self._recovered_at = self._clock.monotonic(), index
@@ -153,7 +158,8 @@ class Backups:
         self._set_last(last)
         log.info("backup_saved", extra={"file": str(last.backup.path), "bytes": size})
         self._due_s, self._pause_s = self._clock.monotonic() + self._pause_s, min(2 * self._pause_s, PAUSE_S_MAX)
-        # The id of a member that has joined is its incarnation. That of a founder is an address, which marks no file.
+        # Also thin out the backups of removed members. A member that has joined has its incarnation as its id, so the
+        # id gives the origin of its files. A founder's id is an address, which matches no file.
         adopted = {origin_of(member_id) for member_id in node.state.removed}
         await self.in_thread(DISK_S, store.thin_out, last.backup, adopted)
 

@@ -23,7 +23,8 @@ from peercron.formats.json_encoding import encode_json
 from peercron.formats.wire.secret_keys import decrypt
 from peercron.system.config.settings import Settings
 
-#: A member gets this long for an errand, unless it is an alert. A mail server has its time limit for each answer.
+#: Time limit for a member to carry out an errand other than an alert. The limit is long, because the timeout for a mail
+#: server applies to each of its replies.
 ERRAND_S: Final = 120.0
 
 
@@ -82,7 +83,7 @@ class _Errand(msgspec.Struct, tag=True):
         return ERRAND_S
 
     def suits(self, means: Means) -> bool:
-        """Return whether a member with these means is worth asking."""
+        """Return whether a member with these settings, such as --beat, may be able to carry out the errand."""
         return True
 
 
@@ -102,7 +103,7 @@ class Alert(_Errand):
 
     @property
     def limit_s(self) -> float:
-        """A rejected message is followed by a second one. The third share is for the way between the members."""
+        """Allow time for two sends, because a notice follows a rejected message, and as much again for the relay."""
         return 3 * senders.SEND_S + senders.NOTICE_S * len(self.message.entries)
 
     async def carry_out(self, settings: Settings, outbox: Outbox) -> Outcome:

@@ -210,7 +210,7 @@ class HistoryCopier:
         page = await table.page(member, gap, "")
         while True:
             if page is None or without([part[:2] for part in page.lacking], spans):
-                # For example, that node has just lost its file. Then the cursor means nothing to it any more.
+                # For example, the other node has just lost its history file. Our cursor is then no longer valid there.
                 raise NotCopied("its history has changed during the copy")
             begin = max(page.next_from, at[0]) if page.next else gap[1] + 1
             begin = next((first for first, last in spans if first <= begin <= last), begin)

@@ -78,8 +78,8 @@ async def only_here(
         answers = await asyncio.gather(*(_holding(ask, member, (0, end), applied) for member in members))
         holders = {member.info.id: each for member, each in zip(members, answers, strict=True) if each is not None}
         lacking = reduce(common, (_lacking(each, applied, end) for each in holders.values()), [(0, end)])
-        # The others never close a gap that this member has too. They only copy its rows, so compare the numbers.
-        # In a fork that none has copied, their rows are other ones.
+        # Other members cannot close a gap that this member has too, but they copy its rows within that gap. So compare
+        # the row counts there. In a fork that no member has copied, the counts are of different rows.
         unmerged = reduce(common, (each.unmerged for each in holders.values()), [(0, end)])
         shared = common(lacking, without(own_gaps, unmerged))
         rest = without(lacking, shared)

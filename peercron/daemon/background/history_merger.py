@@ -1,7 +1,7 @@
 """Copies the runs and audit entries that returning members have brought from another cluster; see `history.forks`.
 
-No node knows that it lacks such rows, so no gap leads to them. Instead each member lists the forks that it has, and
-the others copy those that they have not.
+A node cannot know that it lacks these rows, so it records no gap for them. Instead each member lists the forks that it
+has, and the other members copy the forks that they lack.
 
 The cluster's generation must be later than that of each fork. Then its fencing tokens are the larger ones, queries
 reach the fork's audit entries, and all members know that there may be forks.
@@ -43,7 +43,8 @@ class HistoryMerger:
         state = self._node.state
         self._checked.clear()
         online = [member for member in self._others.members() if member.open and member.info.id in state.seats]
-        # In the first generation only an older release can keep a fork unknown. So ask only members that may leave.
+        # In the first generation, a fork can exist only if an older release has failed to raise the generation. So ask
+        # only the drained members, whose forks would be lost when they leave.
         members = [member for member in online if state.generation > 1 or member.info.id in state.drained]
         try:
             done = [await self._merge_from(member) for member in members]

@@ -79,7 +79,7 @@ def copy_problem(node: NodePort) -> str:
 
 
 class OtherHistories:
-    """The histories of the other members. A request raises NotCopied, and returns None if the member has no such."""
+    """Reads the other members' histories. A request raises NotCopied, or returns None if the member keeps none."""
 
     def __init__(
         self, node: NodePort, clock: Clock, peers: aiohttp.ClientSession, certificates: NodeCertificates | None
@@ -97,7 +97,10 @@ class OtherHistories:
         return await self._get(member, COPY.path, params, CopyPage)
 
     async def rows_of(self, periods: list[Range]) -> AsyncIterator[Sequence[HistoryRow]]:
-        """Yield pages of the runs that ended in these periods. Afterwards the list has what no member could tell."""
+        """Yield pages of the runs that ended in these periods, from the other members' histories.
+
+        Changes `periods` in place: afterwards it holds only the ranges that no member's history covers.
+        """
         until_s, applied_ms = asyncio.get_running_loop().time() + SEARCH_S_MAX, self._node.state.now_ms
         for member in [member for member in self.members() if member.open]:
             with suppress(NotCopied, TimeoutError):
@@ -105,7 +108,7 @@ class OtherHistories:
                     async for page in self._pages(member, period, until_s):
                         yield page.rows
                         if not page.next:
-                            # A member that has applied as much as this one lacks no later run, because there is none.
+                            # A member that is behind this node in the log lacks the runs after its `applied_ms`.
                             is_behind = page.applied_ms < applied_ms
                             lacking = [gap[:2] for gap in page.gaps] + [(page.applied_ms + 1, ALWAYS_MS)] * is_behind
                             periods[:] = without(periods, without([period], lacking))
@@ -146,6 +149,7 @@ class OtherHistories:
             page = msgspec.json.decode(body, type=kind)
         except (aiohttp.ClientError, OSError, TimeoutError, msgspec.MsgspecError) as error:
             raise NotCopied(str(error) or type(error).__name__) from None
-        if page.recoveries not in (None, node.state.recoveries):  # its address and its secret are still the same
+        # A member of the other cluster still answers, because a recovery changes neither addresses nor the secret.
+        if page.recoveries not in (None, node.state.recoveries):
             raise NotCopied("a forced recovery has put it and this node into different clusters")
         return page

@@ -1,7 +1,8 @@
 """Sees to it that each output of this member, its own or a copy, is also on another member that stays.
 
-Each holder of an output does that, so two members that stay have it in the end. The replicator compares, and does not
-react: it asks the others what they have, and forgets an answer when the member that gave it leaves or restarts.
+Every member that holds an output does this, so in the end two members that stay have the output. The replicator
+reconciles instead of reacting to events: it asks the other members which outputs they have. It forgets a member's
+answers when that member leaves or restarts.
 """
 
 from __future__ import annotations
@@ -29,7 +30,8 @@ from peercron.system.background_tasks import Tasks
 
 log = logging.getLogger(__name__)
 
-#: After a restart, a member of release 0.5 gets the outputs younger than this. It cannot say which ones it has.
+#: A member of release 0.5 cannot say which outputs it has. So after a restart, this node sends it the outputs that were
+#: written within this time before.
 RECENT_S: Final = 600.0
 #: A copy that fails is tried again after a pause. The pause grows with the time since the first try, up to this limit.
 RETRY_S_MAX: Final = 3_600.0
@@ -82,11 +84,12 @@ class OutputReplicator:
         self._holdings, self._runs = Holdings(node.settings.data_dir), RunFinder()
         self._view = View("", {}, is_leaving=False)
         self._has_listed = False
-        #: Name of each output here -> id of another member -> what that one has. No entry: it is unknown.
+        #: Name of each local output -> id of another member -> the output's state on that member. No entry: unknown.
         self._held: dict[str, dict[str, Held]] = {}
         #: The outputs that may need work -> the monotonic times of their first and latest try, if one has failed.
         self._open: dict[str, tuple[float, float] | None] = {}
-        #: The outputs that have come since this start or just before, and those of which nothing is left here.
+        #: `_new`: the outputs that have appeared since this node started, or shortly before. `_unusable`: the outputs
+        #: whose local files are so damaged that nothing can be copied.
         self._new: set[str] = set()
         self._unusable: set[str] = set()
         #: The outputs that were found damaged here, until the other members are told.
@@ -226,7 +229,7 @@ class OutputReplicator:
         if is_checked := now_s >= self._check_at_s:
             self._check_at_s = now_s + CHECK_EVERY_S
             self._unusable.clear()
-        # A member that begins to leave relies on no old answer.
+        # When this member begins to leave, it asks the others again, because their earlier answers may be stale.
         is_doubted = is_checked or (self._view.is_leaving and not before.is_leaving)
         kept = {
             Held.YES: Held.EARLIER if is_doubted else Held.YES,
@@ -255,7 +258,10 @@ class OutputReplicator:
         return self._clock.monotonic() >= last_s + pause_s and not self._is_live(name)
 
     def _counts(self, member_id: str) -> bool:
-        """Return whether a copy on this member is enough. A drained one must do while no other is online."""
+        """Return whether a copy on the given member is enough.
+
+        A copy on a drained member is enough only while no member that stays is online.
+        """
         peers = self._view.peers
         if (peer := peers.get(member_id)) is None or (self._view.is_leaving and not peer.is_online):
             return False
@@ -357,11 +363,13 @@ class OutputReplicator:
         """Send an output to the first member that takes it. Returns False if it must be tried again."""
         now_s = self._clock.monotonic()
         first_s = (self._open.pop(name) or (now_s, now_s))[0]
-        self._open[name] = first_s, now_s  # at the end, so that one that fails delays no others
+        # Insert the output at the end of `_open`, so that a copy that keeps failing does not delay the others.
+        self._open[name] = first_s, now_s
         try:
             packed = await asyncio.to_thread(self._holdings.packed, name, self.attempt(name))
         except FileNotFoundError:
-            return False  # the next listing drops it, unless only one of its segments was removed
+            # If the whole output was removed, the next listing drops it. If only a segment was, the copy is retried.
+            return False
         except OSError as error:
             if name not in self._node.unwritten_outputs():  # otherwise its run says what it lacks
                 log.warning("output_damaged", extra={"run": attempt_of(name)[1], "reason": str(error)})

@@ -128,7 +128,8 @@ class OutputSender:
         names = self._holdings.own.names()
         archived = {Copy.ARCHIVE} if self._node.settings.archive is not None else set()
         if self._known is None:
-            # The node may have stopped before it has sent them. For older ones, only the list of mails tells.
+            # This is the first check after a start. The node may have stopped before it sent its recent outputs. For
+            # older outputs, only the mailer's record says whether they still need a mail.
             since_ms = self._clock.wall_ms() - RECENT_S * 1_000
             recent = self._holdings.own.written_since(names, since_ms)
             is_later = self.no_mail_until_ms > since_ms
@@ -168,7 +169,8 @@ class OutputSender:
 
     async def _archive_own(self, name: str, run_id: str, token: int) -> bool:
         unsent, path = self._unsent[name], self._archive_path(run_id, token)
-        await asyncio.sleep(0)  # after a start, thousands of outputs end here
+        # Yield to the event loop, because after a start this method is called for thousands of outputs.
+        await asyncio.sleep(0)
         if path is None or (unsent.is_old and await asyncio.to_thread(_is_archived, path)):
             return True
         try:

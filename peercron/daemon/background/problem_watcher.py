@@ -138,7 +138,10 @@ class ProblemWatcher:
 
 
 def _worth_telling(told: FullDisk | None, now: FullDisk | None) -> FullDisk | None:
-    """Keep the earlier words while they are about right, because each report takes from the reserve."""
+    """Return the disk status to report: the earlier one, `told`, while its estimate of the time left is about right.
+
+    Each new report is a log entry, which uses up some of the space that is reserved for the log.
+    """
     if told is None or now is None:
         return now
     return told if told.left_s / LEFT_FACTOR <= now.left_s <= told.left_s * LEFT_FACTOR else now

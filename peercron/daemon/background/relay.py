@@ -32,7 +32,8 @@ from peercron.system.net.tls.certificates import NodeCertificates
 
 log = logging.getLogger(__name__)
 
-#: A member must name its means within this time. So one that hangs gets no errand, whose outcome would be unknown.
+#: A member must say within this time with which settings it can send. A member that hangs thus gets no errand, whose
+#: outcome would remain unknown.
 ASK_S: Final = 2.0
 #: States of reachable members. Without a leader, the node itself is "up", and the others are "connected".
 REACHED: Final = frozenset({"up", "connected", "leader", "follower", "learner"})
@@ -84,7 +85,10 @@ class Relay:
     async def _try_each(
         self, errand: Errand, members: Sequence[Member | None], failures: list[tuple[str, Outcome]]
     ) -> Outcome | None:
-        """Try until an outcome forbids another try, and return that one. None in `members` is this node."""
+        """Try the errand on each member in turn, and return the first outcome that allows no further try.
+
+        Returns None if all tries have failed, and adds each failure to `failures`. None in `members` is this node.
+        """
         for member in members:
             if member is None:
                 outcome = await errand.carry_out(self._node.settings, self._outbox)
@@ -104,7 +108,10 @@ class Relay:
         return None
 
     async def pass_leadership(self) -> None:
-        """Let a voter of an older release lead, if any. It may have the means, but sends only as the leader."""
+        """Transfer the leadership to a voter of an older release, if there is one.
+
+        That voter may be able to send the alert, but its release cannot relay and sends only as the leader.
+        """
         voters = [member.info.name for member in self._older if member.info.role is Role.VOTER]
         if voters and self._clock.monotonic() >= self._next_transfer_s:
             self._next_transfer_s = self._clock.monotonic() + TRANSFER_EVERY_S

@@ -66,7 +66,8 @@ CHUNK_BYTES = 256 * 1024
 #: still reaches its handler, which can then give a precise error message.
 LINE_BYTES_MAX = 32 * 1024
 HEADER_BYTES_MAX = 8190
-#: The same behind a proxy that signs people in. Its cookie may have all groups of a user, twice encoded in base64.
+#: The limit for a header behind a proxy that signs people in. The proxy's cookie may have all groups of a user, twice
+#: encoded in base64.
 PROXY_HEADER_BYTES_MAX = 64 * 1024
 #: How long open responses (followed logs, blocking reads) may continue when the server stops.
 SHUTDOWN_S = 0.5

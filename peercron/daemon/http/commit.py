@@ -58,7 +58,8 @@ async def commit(request: web.Request, command: Command) -> Done:
     node = node_of(request)
     if isinstance(command, JobEdit) and is_of_team(request):
         state = await fresh_state(request)
-        if (earlier := await earlier_result(request)) is not None:  # it may have changed what the command would do now
+        # An earlier try of this request may have changed the job, so that the check below could now refuse it.
+        if (earlier := await earlier_result(request)) is not None:
             return earlier
         command = authorize_edit(request, state, command)
     request[_IS_DONE] = False
@@ -83,7 +84,7 @@ async def was_committed_before(request: web.Request) -> bool:
 
 
 async def earlier_result(request: web.Request) -> Done | None:
-    """Return the result of the first command, if an earlier try of this very request has carried it out."""
+    """Return the stored result of the request's first command, if an earlier try of the request has carried it out."""
     key = await stored_key(request)
     answer = await _answer_under(request, key) if key is not None else None
     return answer if isinstance(answer, Done) else None

@@ -183,7 +183,10 @@ class Connections:
 
 
 def abort(transport: asyncio.WriteTransport) -> None:
-    """Close a transport now. One with TLS that was closed twice may raise in its methods, and ends by itself."""
+    """Close a transport at once.
+
+    A TLS transport that was closed twice may raise AttributeError. That is harmless, because it ends by itself.
+    """
     with suppress(AttributeError):
         transport.abort()
 

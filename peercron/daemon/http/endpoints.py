@@ -80,7 +80,8 @@ def serves_response(
             try:
                 return await handler(request, given)
             except PeercronError as error:
-                # A handler reads its object before or after its command. Another request may have come between.
+                # Another request may change or delete the object between the handler's command and its read of that
+                # object. The client must then learn that its command was carried out.
                 if endpoint.method != "GET" and error.code in _OF_CHANGED_OBJECT and await was_carried_out(request):
                     detail = f"the request was carried out, but the cluster has changed since: {error.message}"
                     raise Refused(error.code, detail) from error

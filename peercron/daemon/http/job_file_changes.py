@@ -192,7 +192,7 @@ async def notes_of_lost_answer(
 
 
 def _may_run_late(spec: JobSpec) -> bool:
-    """Return False if the status of a new job says that its only slot is done, or lies in a pause."""
+    """Return whether a new job may still run a past slot: False if its only slot is done, or lies in a pause."""
     status, trigger = spec.status or JobStatus(), spec.definition.trigger
     is_paused = status.pause is not None and isinstance(trigger, AtTrigger) and trigger.at_ms <= status.pause.end_ms
     return not (status.is_done or is_paused)

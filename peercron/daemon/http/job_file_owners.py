@@ -49,7 +49,9 @@ async def fitted_to_owners(request: web.Request, document: JobsDocument, command
     elsewhere = absent_teams(node_of(request).state, command)
     near = await filter_cooperatively(lambda job: job.definition.namespace not in elsewhere, jobs)
     before = await owners_until_now(state, near, document, owners, found.staying)
-    if found.staying:  # without them, the file might count as one without jobs, which may edit any resource
+    # Check for conflicts before the jobs that stay with another owner are taken out of the file. The file might have no
+    # jobs afterwards, and a file without jobs may edit any resource.
+    if found.staying:
         async for problem in iterate_cooperatively(owner_conflicts(node_of(request).state, command)):
             if problem:
                 raise Refused("conflict", words(problem))

@@ -72,7 +72,10 @@ def _cure_of_kept(owner: str, owners_of_file: set[str], lacking_scope: str) -> s
 
 
 def _hidden(request: web.Request, resource: Resource, *, if_missing: bool) -> ResourceChange:
-    """Return the row of a resource that the sender may not see, or raise Refused. Neither tells whether it exists."""
+    """Return an "unchanged" row for a resource that the sender may not see. Raises Refused without `if_missing`.
+
+    Neither the row nor the refusal reveals whether the resource exists.
+    """
     kind, need = NOUNS[type(resource)], need_of_resource(resource)
     if not if_missing:
         raise lacks(request, *need, what=f"{kind} {resource.name}", instead="take it out of the file")

@@ -21,7 +21,10 @@ from peercron.node.commit import TIMEOUT_S
 
 
 async def check_lease(request: web.Request, token: int, reason: str) -> None:
-    """Raise Refused, with the reason of this code, unless a team's token is of the lock or the queue in the path."""
+    """Raise Refused if a team sends a fencing token that does not belong to the lock or the queue in the path.
+
+    `reason` is the code of the refusal's reason.
+    """
     state, key = await state_with_token(request, token), path_key(request)
     delivery = state.deliveries.get(token)
     is_own = token in state.lock_grants.get(key, ()) or (delivery is not None and delivery.queue == key)
@@ -51,7 +54,7 @@ def is_own_session(request: web.Request, client: int) -> bool:
 
 
 async def state_with_token(request: web.Request, token: int) -> ClusterState:
-    """Return the state. For a confined sender, it knows the lease with this token, also on a node that lags behind."""
+    """Return the state. For a confined sender, first catch up with the leader if the token is newer than the state."""
     node = node_of(request)
     if token > node.state.index and not rights_of(request).has(request[REQUIRED_SCOPE]):
         await node.read_barrier(TIMEOUT_S)

@@ -71,7 +71,8 @@ def path_key(request: web.Request) -> str:
 
 def own_key(request: web.Request, name: str) -> str:
     """Return "namespace/name". A name without a namespace gets that of the sender."""
-    # Before the authorization, `own_namespace` would settle on `default`. So only a short name may ask for it.
+    # Call `own_namespace` only for a name without a namespace: before the authorization, the call would fix the
+    # request's namespace as `default`.
     return full_key(name, "" if "/" in name else own_namespace(request))
 
 

@@ -36,7 +36,7 @@ def rights_of(request: web.Request) -> Rights:
 
 
 def set_rights(request: web.Request, rights: Rights) -> None:
-    """Store the rights of the sender. The first ones also decide what a name without a namespace means."""
+    """Store the sender's rights. The first call also fixes the namespace for names that are given without one."""
     request[RIGHTS] = rights
     if OWN_NAMESPACE not in request:
         request[OWN_NAMESPACE] = own = namespace_of_caller(rights)

@@ -75,7 +75,7 @@ def check_group(request: web.Request, state: ClusterState, group: str) -> None:
 
 
 def needs_check_of_id(request: web.Request) -> bool:
-    """Return whether the run, flow or backfill in the path decides about an authorized request."""
+    """Return whether the sender's access still depends on the namespace of the run, flow or backfill in the path."""
     has_id = request[ENDPOINT].access is Access.ID and request[ENDPOINT] not in OF_SESSIONS
     return has_id and WORKER_RUN not in request and not rights_of(request).has(request[REQUIRED_SCOPE])
 
@@ -117,7 +117,7 @@ def is_of_team(request: web.Request) -> bool:
 def label_of_namespaces(request: web.Request) -> str:
     """Return a short text for the namespaces in which the sender has the scope of the request, or "" for all.
 
-    The label of one namespace is its name. That of several is no valid name.
+    The label of one namespace is its name. The label of several is "+" and a hash, which no namespace can be named.
     """
     scope = Scope.JOBS if request[REQUIRED_SCOPE] is Scope.ADMIN else request[REQUIRED_SCOPE]  # see `Access.GROUP`
     names = ",".join(sorted(rights_of(request).namespaces(scope) or ()))

@@ -32,7 +32,8 @@ def own_document(request: web.Request, document: Any) -> Any:
 def own_spec(request: web.Request, state: ClusterState | None, spec: JobSpec, former_key: str = "") -> JobSpec:
     """Return the job with the short names of `lock` and `when` in the caller's namespace.
 
-    A job of `state` that has them in `default` keeps them there: an administrator has applied the same text.
+    If the job exists in `state` with these names in `default`, they stay there. An administrator, for whom short names
+    mean `default`, has then applied the same text.
     """
     if (namespace := own_namespace(request)) == DEFAULT_NAMESPACE:
         return spec

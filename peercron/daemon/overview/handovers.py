@@ -22,7 +22,8 @@ class Handovers(NamedTuple):
     """The jobs of a file that have gone from its owner to another one. Both tables have that other owner, by key."""
 
     staying: dict[str, str]
-    #: The file has exactly the jobs of the other owner, which took them at once. That is the revert of a rename.
+    #: The jobs that go back to the file's owner, because the file reverts a rename of that owner. The sign of a rename:
+    #: the other owner took all its jobs at once, and the file has exactly these jobs.
     reverted: dict[str, str]
 
 
@@ -51,7 +52,10 @@ async def earlier_handovers(
 
 
 async def _is_revert(state: ClusterState, claimed: Sequence[Job], theirs: Sequence[Job], listed: set[str]) -> bool:
-    """Return whether a file undoes a rename of its owner. It may lack jobs only if it undoes the revert of one."""
+    """Return whether a file reverts a rename of its owner: the other owner took all of the file's jobs at once.
+
+    The file may lack a job of the other owner only if that owner has had the job before, as after an earlier revert.
+    """
     lacking = [job for job in theirs if job.key not in listed]
     if len(theirs) - len(lacking) < len(listed):
         return False

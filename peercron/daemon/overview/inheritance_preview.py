@@ -76,7 +76,7 @@ class Inheritance:
         return merged(tuple(pair for pair in of_function if not is_secret_default(*pair)), first.params)
 
     def _reporting_job(self, first: Definition) -> Job | None:
-        """Return the present job, if it keeps its function and has reported a parameter of it."""
+        """Return the stored job of this definition, if it calls the same function and has reported its parameters."""
         job = self._job(first.key)
         has_reported = job is not None and bool(job.signature_defaults or job.signature_names)
         return job if job is not None and has_reported and target_of(job.definition) == target_of(first) else None

@@ -53,7 +53,8 @@ async def owners_until_now(
             since = owned_since(state, job)
             for table in (oldest, stays_since) if job.key in staying else (oldest,):
                 table[owner] = min(since, table.get(owner, since))
-    # An owner with which jobs stay may be the name in a reverted commit, if it began with them, or has lost jobs too.
+    # Some jobs of the files stay with another owner. That owner may be the name that a reverted commit gave to these
+    # files, if the staying jobs are among its oldest, or if it has owned one of the files' jobs before.
     found.update(owner for owner, since in stays_since.items() if since == oldest[owner] or owner in earlier)
     # A commit may rename both a job and its owner. With `moved_from`, that has a note of its own.
     new = (spec for spec in document.specs if spec.definition.owner not in present and not spec.moved_from)

@@ -27,12 +27,16 @@ class Rename(NamedTuple):
 
 
 def reverted_name(state: ClusterState, job: Job, new: Mapping[str, Definition]) -> str:
-    """Return the key of the new job that is this one as it was before a file renamed it, or ""."""
+    """Return the key in `new` under which this job was stored before a job file renamed it, or "".
+
+    The new definition must have the job's owner, and the task that the job had under that key.
+    """
     revisions = revisions_of(state, job)
     for later, earlier in pairwise(reversed(revisions)):
         then = earlier.definition
         if later.definition.key != then.key and not later.is_applied:
-            break  # a move by hand is no commit
+            # This rename was not made by a job file, so reverting a file does not undo it.
+            break
         if (now := new.get(then.key)) is not None and (now.owner, now.task) == (job.definition.owner, then.task):
             return then.key
     return ""

@@ -38,7 +38,8 @@ from peercron.system.background_tasks import Tasks
 
 #: How often the node checks the record of an attempt whose process has no connection, or has not begun it.
 RECORD_CHECK_S: Final = 0.05
-#: With more attempts than this, the node asks for `Begun`, because others may be waiting for the report of a start.
+#: With more attempts than this, the node asks for the message `Begun` instead of a mark in the record. Further attempts
+#: may be waiting until these starts are reported; see NODE_UNSTARTED_MAX.
 MARKED_MAX: Final = NODE_UNSTARTED_MAX // 2
 #: How often the node tells a process that an attempt may go on.
 RENEW_S: Final = 1.0
@@ -75,7 +76,8 @@ class _Attempt:
     started_ms: int | None = None
     #: When it was sent, if its process may mark the record instead of sending `Begun`.
     marks_from_ms: int | None = None
-    #: The end of its reason. The record has it too, because the next node does not get the whole spec.
+    #: Notes that are appended to the attempt's reason. The record stores them too, because a node that adopts the
+    #: attempt does not get the whole spec.
     notes: str = ""
     #: The path of its record, and the state of the disk at its start. None: there is none.
     record: Path | None = None

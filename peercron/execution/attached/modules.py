@@ -60,7 +60,8 @@ class DeclaredModules:
         if self._processes.declares(target):
             return
         gone = {module for module in self._scanned if target.startswith((f"{module}:", f"{module}."))}
-        namespace = key.partition("/")[0]  # a worker's jobs without a namespace are in that of its token
+        # A worker's jobs that name no namespace are in the namespace of the worker's token, so take it from the key.
+        namespace = key.partition("/")[0]
         if gone and any(key in self._scanned[module][1].targets(namespace) for module in self._returned - gone):
             self._returned |= gone
             self._processes.notify()

@@ -68,7 +68,8 @@ def _split(variables: Mapping[str, str]) -> tuple[list[bytes], dict[str, str]]:
 
 def _own_mounts(launch: Launch) -> Iterator[str]:
     """Yield mounts for the files that peercron's variables name. `z` lets SELinux allow the access."""
-    of_ca = "ro,z" if "authorities" in launch else "ro"  # only a copy may get another label
+    # `z` changes the SELinux label of the file. That is acceptable for the job's copy, but not for the node's CA file.
+    of_ca = "ro,z" if "authorities" in launch else "ro"
     for name, options in (("PEERCRON_RESULT", "z"), ("PEERCRON_RESULTS", "ro,z"), ("PEERCRON_CACERT", of_ca)):
         if path := launch["variables"].get(name):
             yield f"{path}:{path}:{options}"

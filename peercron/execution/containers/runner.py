@@ -47,7 +47,7 @@ KILL_SIGNAL: Final = signal.SIGUSR1
 PROCESS_NAME: Final = "peercron-ctr"
 
 _DOCKER_CONFIG: Final = "config.json"
-#: Only a pull needs the logins, so they are not copied either.
+#: The keys that the copy of Docker's configuration omits. Only a pull needs the registry logins in "auths".
 _LEFT_OUT: Final = ("proxies", "auths")
 
 

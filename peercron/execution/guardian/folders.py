@@ -28,7 +28,8 @@ def guardian_folders(data_dir: Path) -> list[Path]:
     """Return the folders that guardians may be using."""
     parents = filter(None, (data_dir, find_memory_folder(data_dir)))
     further = [path for parent in parents for path in sorted(parent.glob(f"{_FURTHER}/*"))]
-    return [data_dir, *(path for path in further if exists(path / LOCK_NAME))]  # a full disk may have taken no lock
+    # Skip a folder without a lock file: the disk may have been too full to create it.
+    return [data_dir, *(path for path in further if exists(path / LOCK_NAME))]
 
 
 def free_folder(data_dir: Path, used: Container[Path]) -> Path:
@@ -49,7 +50,8 @@ def _further_folder(parent: Path, used: Container[Path]) -> Path:
         path.mkdir(mode=0o700, exist_ok=True)
     if not exists(lock := folder / LOCK_NAME) or not lock.stat().st_size:
         with open(lock, "ab", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
-            file.write(b"\n")  # this takes the room in which the guardian will name itself
+            # Allocate a block now, so that the guardian can write its identity here even if the disk fills up.
+            file.write(b"\n")
     return folder
 
 

@@ -72,7 +72,8 @@ class Guardian:
         self._context, self._folder, self._abstract = context, folder, b""
         with contextlib.suppress(OSError):  # a disk that has failed would not answer later
             self._abstract = abstract_address(os.fstat(context.lock))
-        #: True: the last node that has sent a lease has halted. Later ones may have failed in their start.
+        #: True: the last node that sent a lease has halted. A later node that fails before it sends a lease does not
+        #: reset this flag.
         self._has_node_halted = False
         self._lease = context.lease
         self._selector = selectors.DefaultSelector()
@@ -150,7 +151,8 @@ class Guardian:
         """End the attempts that are not extended. If anything else is left, wait for the next node."""
         self._node_died = self._has_node = False
         is_endless = self._lease.deadlines.stop_at == math.inf
-        if is_endless and not self._has_node_halted:  # a restore elsewhere may replace a node that is gone
+        # End an unlimited lease unless the node has halted: a restore on another host may replace a node that is gone.
+        if is_endless and not self._has_node_halted:
             self._lease.set(stop_at=now(), kill_at=now() + LAST_LEASE_S)
         extended = [attempt for attempt in self._all_attempts() if attempt.lost_after_s]
         if self._folder and (extended or self._results):

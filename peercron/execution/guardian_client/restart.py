@@ -72,7 +72,7 @@ class GuardianRestarter:
         self._is_needed = is_needed
         #: False: nothing has needed a guardian so far, so none runs.
         self.is_wanted = not config.guardian_on_demand
-        #: True: `start` has left the first guardian to `want`.
+        #: True: `start` has not started the first guardian. The next call of `want` starts it.
         self._is_put_off = False
         self._node_lock = -1
         self._guardian: GuardianProcess | None = None

@@ -111,7 +111,8 @@ class FunctionThreads:
             finally:
                 self._loop.call_soon_threadsafe(self._loop.stop)
                 thread.join()
-        except KeyboardInterrupt as stop:  # `perform` takes that as a value
+        except KeyboardInterrupt as stop:
+            # Pass the interrupt as the result, not as an exception, because `perform` expects it as a return value.
             outcome.set_result(stop)
         except BaseException as error:  # noqa: BLE001 - the task of the run raises it again
             outcome.set_exception(error)

@@ -30,7 +30,8 @@ class _Config:
     level: int
     #: True: it was made with `force`, so it alone decides where `ctx.log` writes.
     is_forced: bool = False
-    #: True: an import has asked for an empty file. Only a run empties it: the next import would wipe the log of a run.
+    #: True: a module has configured a log file with filemode "w" during its import. The file is truncated only when a
+    #: run begins, because otherwise each later import would wipe the log of a run.
     empties_file: bool = False
 
 
@@ -45,9 +46,10 @@ class JobLogging:
         self._active = self._default = _Config(list(logging.root.handlers), logging.INFO)
         #: Module or "module:Class" -> what it has configured.
         self._configs: dict[str, _Config] = {}
-        #: What another module than that of a job has configured. Only its first importer runs its code.
+        #: The configuration that a helper module has made during its import. Jobs without their own configuration share
+        #: it, because Python runs the helper's code only for the first module that imports it.
         self._shared: _Config | None = None
-        #: The module or the job that runs now, and whether it has a configuration that a further call must leave.
+        #: The module or job that runs now, and whether it has a configuration, which only `force` may replace.
         self._owner, self._is_configured = "", False
 
         @functools.wraps(_BASIC_CONFIG)

@@ -25,7 +25,8 @@ from peercron.jobs.tracebacks import format_traceback
 #: only this long: they are from its imports, and the exit handlers need the rest of its time.
 THREADS_S_MIN: Final = 1.0
 AT_A_STOP: Final = "at the timeout or a stop"
-#: Such a thread usually never ends. A wait for it would delay each run, also those of other modules.
+#: The threads that modules have started during their import. These usually never end, so the exit does not wait for
+#: them. A wait would delay each run, also the runs of other modules.
 _threads_of_imports: set[threading.Thread] = set()
 
 

@@ -1,7 +1,7 @@
 """The class processes that have served a run, and wait for the next one.
 
-The node does not see the code of a job. So a job gets a used process only after a run of it has left its process clean.
-A job that needs a fresh process never does that.
+The node does not see the code of a job. So a job gets a reused process only after one of its runs has left a process
+clean. The runs of a job that needs a fresh process never do, so that job never gets a reused one.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class ReusedProcesses:
             self._end_idle(next(iter(self._idle)))
 
     def on_attempt_end(self, attempt: str) -> None:
-        """Note the end of any attempt. If its process has not returned, its job must not use up further ones."""
+        """Note the end of any attempt. If its process was not kept for reuse, the job gets no more reused processes."""
         self._jobs.pop(self._expected.pop(attempt, ""), None)
 
     def on_exit(self, process: str) -> None:

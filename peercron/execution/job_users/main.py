@@ -88,7 +88,8 @@ def _session_of(user: pwd.struct_passwd) -> Iterator[dict[str, str]]:
     rules = next(filter(os.path.exists, _RULES_OF_CRON), "/etc/pam.d/peercron")
     with ExitStack() as stack:
         try:
-            with cgroups.own_group_kept():  # pam_systemd moves its caller to where the unit's end would kill nothing
+            # pam_systemd moves its caller into the session's cgroup, where stopping this unit would not kill it.
+            with cgroups.own_group_kept():
                 variables = stack.enter_context(pam_session(os.path.basename(rules), user.pw_name))
         except (PamError, OSError) as error:
             advice = f"check the account with `chage -l {user.pw_name}`, and {rules}"
@@ -99,7 +100,8 @@ def _session_of(user: pwd.struct_passwd) -> Iterator[dict[str, str]]:
 def environment_of(user: pwd.struct_passwd, inherited: Mapping[str, str], of_pam: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that the job's own ones override.
 
-    Debian's cron ignores the PATH of PAM, and Ubuntu's uses it. Its folders come last, which serves both.
+    Debian's cron ignores the PATH of PAM, and Ubuntu's uses it. So the folders of PAM's PATH are appended to the usual
+    PATH, which suits jobs from both.
     """
     path = base_environment(inherited, user)["PATH"].split(":")
     path += [folder for folder in of_pam.get("PATH", "").split(":") if folder.startswith("/")]
@@ -107,7 +109,11 @@ def environment_of(user: pwd.struct_passwd, inherited: Mapping[str, str], of_pam
 
 
 def _groups(user: pwd.struct_passwd, connection: socket.socket) -> list[int]:
-    """Return the user's groups. The node's own user also keeps those that a drop-in gives it, by the kernel's word."""
+    """Return the user's groups.
+
+    If the user is the node's own, add the groups of the connecting process, as the kernel reports them (SO_PEERGROUPS).
+    These include the groups that a systemd drop-in gives to the service.
+    """
     groups = os.getgrouplist(user.pw_name, user.pw_gid)
     if struct.unpack("iII", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[1] == user.pw_uid:
         with suppress(OSError):

@@ -121,7 +121,8 @@ def store_copy(
 ) -> None:
     """Write a copy so that it outlives a power cut, unless an intact one has at least as much. Raises OSError.
 
-    `written_ms` is the time of the output's last byte. So an output does not become younger by being copied.
+    `written_ms` is the time of the output's last byte. The copy gets it as its mtime, so copying does not reset the
+    output's age.
     """
     if _sync_if_as_good(path, extent):
         sync_folder(path.parent)  # an earlier try may have failed before this step

@@ -43,7 +43,10 @@ def attempt_ends_at(attempt: Attempt | None, end: int) -> bool | None:
 
 
 def _is_whole(attempt: Attempt | None, end: int, loss: Loss) -> bool:
-    """Return whether a file that was read up to `end` has all. The state settles what the file leaves open."""
+    """Return whether a file that was read up to `end` is the complete output.
+
+    Unless a loss is certain, the attempt's output tail in the state decides. If the tail does not tell, `loss` does.
+    """
     verdict = attempt_ends_at(attempt, end)
     return end > 0 and loss is not Loss.CERTAIN and (not loss if verdict is None else verdict)
 

@@ -20,8 +20,8 @@ from peercron.system.redaction.masking import Mask, MaskedStream
 RETRY_MS = 1_000
 #: If a tail is only part of the output, it begins with this line, which says how many earlier bytes are missing.
 _CUT_LINE = "... {} bytes before this ...\n"
-#: If the error line of a failure is among these bytes, it follows.
-#: Compiled at the import, or else each shepherd would compile it for its first attempt.
+#: Matches _CUT_LINE and the optional line after it, which keeps a failure's error line from the omitted bytes. The
+#: pattern is compiled at the import, or else each shepherd would compile it for its first attempt.
 _CUT = re.compile(rf"\.\.\. (\d+) bytes before this \.\.\.\n(?:{re.escape(KEPT_MARK)}.*\n)?")
 _CUT_LINE_BYTES_MAX = len(_CUT_LINE.format(2**63))
 #: A tail should not start in the middle of a line. So up to this many bytes are skipped to reach the next line.

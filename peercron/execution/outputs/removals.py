@@ -48,7 +48,7 @@ def record_removals(folder: Path, removed: Iterable[tuple[str, Removal]]) -> Non
 
 
 def may_be_removed(folder: Path, run_id: str, token: int) -> bool:
-    """Return False if an attempt without a file has never had one."""
+    """Return whether the attempt's output may have been removed. False: if it has no file, it has never had one."""
     known = read_removals(folder)
     return any(token <= known[uid].token for uid in (run_id.partition("/")[0], ANY_JOB) if uid in known)
 

@@ -65,7 +65,10 @@ def without_checksum(times: bytes) -> bytes:
 
 
 def expects_checksum(times: bytes) -> bool:
-    """Return False only for intact times of release 0.5. Later ones have their first time twice."""
+    """Return whether this file of times should end with a checksum: False only for an intact file of release 0.5.
+
+    Later releases mark their files by writing the first time record twice.
+    """
     size = TIME_RECORD.size
     first, second = times[size : 2 * size], times[2 * size : 3 * size]
     return len(first) < size or not any(first) or first == second

@@ -78,7 +78,8 @@ class OutputSyncer:
                 self._unsynced.difference_update(batch)
 
     async def _mark_interrupted(self) -> None:
-        # This needs no turn: an output of this start is in `_unsynced`, or keeps the checksums that it has by now.
+        # This needs no lock (`_turn`): an output that was written since this node started is either in `_unsynced`, or
+        # already has its checksums and keeps them.
         found = await asyncio.to_thread(self._without_checksums)
         if batch := dict.fromkeys(found - self._unsynced, True):
             await asyncio.to_thread(sync_outputs, self._folder, batch)
@@ -111,7 +112,7 @@ def sync_outputs(folder: Path, batch: Mapping[str, bool]) -> None:
 
 
 def sync_files(folder: Path, files: Iterable[str | Path]) -> list[OSError]:
-    """Sync files and their folder. Returns the errors. A file that is gone is none."""
+    """Sync files and their folder, and return the errors. A file that no longer exists is skipped."""
     errors, files = [], list(files)
     # On Linux, this advice starts to write a file. Then one commit of the file system's journal serves all files.
     steps = (_start_writing, os.fsync) if hasattr(os, "posix_fadvise") else (os.fsync,)

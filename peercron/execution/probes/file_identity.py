@@ -61,7 +61,10 @@ def identify_absence(path: str) -> FileIdentity | None:
 
 
 def after_removal(absence: FileIdentity | None, file: FileIdentity | None) -> FileIdentity | None:
-    """Return the identity of a file that has disappeared, from that of its absence and the last one that it had."""
+    """Return the identity of a file's removal, or None if it has none that can be trusted.
+
+    It combines the fingerprints of `absence`, from `identify_absence`, with those that the file had last.
+    """
     if absence is None or file is None:
         return absence
     if absence.disk != file.disk:  # this host has unmounted it

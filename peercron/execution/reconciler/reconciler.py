@@ -56,14 +56,15 @@ SHORT_S: Final = 0.25
 #: limit NODE_UNSTARTED_MAX, so an early report can make room for another attempt.
 #: For repeatable HTTP or TCP calls, both the limit and this delay are CALLS_PER_UNSTARTED times as large.
 SHORT_WITHOUT_ROOM_S: Final = 0.02
-#: A call needs fewer iterations of the event loop than this, if its server answers at once. A busy loop may have made
-#: none of them in that delay, and more attempts would not speed it up. So the report of a call's start also waits for
-#: these iterations, but not longer than SHORT_S.
+#: A call whose server answers at once needs fewer iterations of the event loop than this. A busy loop may not get
+#: through them within SHORT_WITHOUT_ROOM_S, and making room for more attempts would not speed it up. So the report of a
+#: call's start also waits for this many iterations, but not longer than SHORT_S.
 CALL_ITERATIONS: Final = 16
 #: After the node has reported the end of an attempt, it collects further ends for this time and reports them in one
 #: batch. This saves log entries and thus time.
 ENDS_GATHERED_S: Final = 0.01
-#: With fewer attempts than this, few ends could share an entry, and the wait would only delay them.
+#: The node waits for ENDS_GATHERED_S only if it has at least this many attempts. With fewer, few ends could share a log
+#: entry, and the wait would only delay their reports.
 ENDS_GATHERED_FROM: Final = 3
 #: States of an attempt that has not started, as far as the cluster knows.
 NOT_STARTED: Final = frozenset({AttemptState.ASSIGNED, AttemptState.READY})
@@ -355,7 +356,10 @@ class Reconciler:
                 await asyncio.sleep(REPORT_PAUSE_S)
 
     async def _report_to_rate(self, command: AttemptStarted) -> None:
-        """Report a start until the cluster accepts it. With at_most_once, the state already has it in advance."""
+        """Report an attempt's start, which the rate limit of its pool waits for, until the cluster accepts the report.
+
+        With at_most_once the state shows the attempt as started in advance, so the state cannot confirm the report.
+        """
         key = command.run_id, command.token
         while key in self._supervisor.running and not self._source.has_ended(key):
             if self._source.state_of(key) and not self._lacks_session():
@@ -421,7 +425,8 @@ def _details(result: AttemptResult, level: int) -> dict[str, Any]:
         return {}
     started_ms = NEVER_STARTED if result.never_started else result.started_ms or 0
     value, retry_ms = (result.result, 0) if result.outcome is AttemptState.SUCCEEDED else split_retry(result.result)
-    if result.retry_after_ms and level in rules.HTTP_RETRY_AFTER:  # an older level would add retries
+    # Below this level, the cluster would treat `retry_after_ms` as a request for an additional retry.
+    if result.retry_after_ms and level in rules.HTTP_RETRY_AFTER:
         retry_ms = result.retry_after_ms
     found = {"started_ms": started_ms, "result": value, "cpu_ms": result.cpu_ms, "peak_bytes": result.peak_bytes}
     if result.has_filled_disk and level in rules.FILLED_DISKS:

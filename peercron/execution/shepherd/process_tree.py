@@ -30,7 +30,8 @@ from peercron.system import linux
 #: The first and the longest pause between two searches. In between, the pause is the age of the attempt.
 PAUSE_S_MIN: Final = 0.02
 PAUSE_S_MAX: Final = 1.0
-#: Each group takes two descriptors. Beyond this number, the groups of the youngest processes are left out.
+#: Each process group takes two descriptors. Beyond this number, the groups of the processes that started last are left
+#: out.
 GROUPS_MAX: Final = 128
 
 

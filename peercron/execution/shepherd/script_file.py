@@ -21,7 +21,8 @@ from peercron.system.shell.scripts import interpreter_of
 
 #: A script in memory has at least this descriptor. Scripts redirect the low ones, and shells take those after 9.
 _DESCRIPTOR_MIN: Final = 100
-#: The kernel needs 8 bytes for each lower descriptor, in each process of the script.
+#: The highest descriptor number for a script in memory. The kernel's descriptor table takes 8 bytes for each number up
+#: to the highest one in use, in each process of the script.
 _DESCRIPTOR_MAX: Final = 16_383
 #: Ruby runs this line first, wherever it stands in a program.
 _RUBY_SYNC: Final = "BEGIN { $stdout.sync = true }\n"
@@ -74,8 +75,9 @@ def _unbuffered_interpreter(script: str) -> list[str]:
 def program_for_script_in_memory(script: str, *, name: str) -> list[str]:
     """Put the script into memory, and return the command that runs it. Call this as the job's user, before the exec.
 
-    The path ends with the descriptor. That number stands for `name`, because scripts lock by `basename "$0"`.
-    `sh -c '. PATH' NAME` would give the name, but a script that runs only if it is not sourced would do nothing.
+    The script's path ends with the descriptor's number. That number is a hash of `name`, because scripts often name
+    their lock after `basename "$0"`. `sh -c '. PATH' NAME` would give the real name, but a script that runs only if it
+    is not sourced would do nothing.
     """
     if _language(interpreter_of(script)[0]) == "ruby" and "\n__END__" not in script:  # data follow that mark
         script += f"\n{_RUBY_SYNC}"

@@ -80,7 +80,7 @@ def _write(folder: str, *, name: str, text: str, owner: str) -> None:
     with open(path, "xb") as file:
         file.write(text.encode())
     user = (pwd.getpwuid(int(owner)) if owner.isdigit() else pwd.getpwnam(owner)) if owner else None
-    # The outer folder opens last. Others may pass through it, because a script may call `su`.
+    # Grant access to the outer folder last. Other users may traverse both folders, because a script may call `su`.
     for each, mode in ((path, SCRIPT_MODE), (inner, 0o711), (folder, 0o711)):
         os.chmod(each, mode)
         if user is not None:

@@ -332,7 +332,10 @@ class Shepherd:
             self._command.class_socket.send(work if attempt.waiting_launch is None else work | {"reuse": True})
 
     def _end_without_exit(self, done: dict[str, Any]) -> None:
-        """Report the attempt, and let its class process wait again. If anything speaks against that, let it exit."""
+        """Report the attempt, and let its class process wait for the next attempt.
+
+        If the process must not be reused, is being ended, or has left orphans, close its socket so that it exits.
+        """
         command, attempt = self._command, self._attempt
         assert command.class_socket is not None
         attempt.end.done = None

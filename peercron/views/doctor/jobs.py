@@ -66,7 +66,8 @@ def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
             continue  # `run.posted`: the run's item waits in a queue, and `doctor.queues_and_locks` reports old items
         since_ms = due_ms(run)
         if now_ms - since_ms >= WAITS_LONG_MS and run.parent not in reported and not full_members(state, run):
-            if run.parent and (job.definition.workers or not run.is_pinned_shard):  # it may stand for thousands
+            # Report only this shard of its parent run, which may have thousands that wait for the same reason.
+            if run.parent and (job.definition.workers or not run.is_pinned_shard):
                 reported.add(run.parent)
             reason = present_reason(state, run, now_ms) or "no eligible node is online"
             what = f"run {run.id} has waited for {span(now_ms - since_ms)}: {reason}"

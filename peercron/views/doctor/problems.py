@@ -87,7 +87,8 @@ def _advice(problem: ListedProblem, repair: SuggestedRepair | None) -> str:
     if problem.kind in _OF_HOSTS:
         return f"run `peercron doctor --addr` with the address of {problem.subject}"
     if problem.kind == ProblemKind.NODE_LOST and problem.known_repair is not None:
-        return advised("see the log of the node", SEE_LOG)  # its repair is the doctor itself
+        # The suggested repair would be to run `peercron doctor`, which the reader has just done.
+        return advised("see the log of the node", SEE_LOG)
     if problem.kind in (ProblemKind.STATES_DIFFER, ProblemKind.TOKEN_EXPIRES, UNREADABLE_SECRETS):
         return repair.note
     if problem.kind == ProblemKind.WORKERS_LOST:

@@ -102,7 +102,8 @@ def repair_of_alert(state: ClusterState, kind: ProblemKind, subject: str, now_ms
     alert = problem_of(state, kind, subject)
     if alert is None or (kind is ProblemKind.DEAD_LETTERS and not dead_letters_of(state, subject)):
         return None
-    if not sight_of(state).alert(alert) and kind in OF_JOBS:  # its step is a foreign one now
+    # The alert now describes a step of the flow in a namespace that the reader may not see.
+    if not sight_of(state).alert(alert) and kind in OF_JOBS:
         return Look(job=subject, note=CROSSES)
     problem = problem_of_alert(state, alert, {})
     if (ahead_ms := state.now_ms - now_ms) > TIME_AHEAD_MS_MAX:
@@ -113,7 +114,8 @@ def repair_of_alert(state: ClusterState, kind: ProblemKind, subject: str, now_ms
 def with_unrepaired_flows(state: ClusterState, told: OpenAlert) -> tuple[OpenAlert, int]:
     """Return an alert for its message, and how many unrepaired flows without a schedule stand behind it now.
 
-    The flow that has opened the alert may be repaired by now. So the message names the run that the alert has now.
+    The flow that opened the alert may be repaired by now. So if unrepaired flows remain, return the current alert
+    instead of `told`, and the message names the current run.
     """
     alert, job = problem_of(state, told.kind, told.subject), _job(state, told.subject)
     if alert is None or job is None or told.kind not in OF_JOBS or alert.since_ms != told.since_ms:

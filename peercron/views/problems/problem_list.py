@@ -138,7 +138,10 @@ def problem_of_time(cluster: str, ahead_ms: int, now_ms: int) -> ListedProblem:
 
 
 def with_time_ahead(problem: ListedProblem, of_time: ListedProblem, clock_ms: int) -> ListedProblem:
-    """Return the problem, covered if it is a missed slot or an absence of a false future."""
+    """Return the problem, marked as covered by `of_time` if the cluster's wrong time has caused it.
+
+    That applies to a missed slot or a node's absence that is dated after the real time, `clock_ms`.
+    """
     is_false = problem.kind in (ProblemKind.MISSED, AWAY) and problem.last_ms > clock_ms
     if problem.covered_by is not None:
         return problem._replace(covered_by=with_time_ahead(problem.covered_by, of_time, clock_ms))

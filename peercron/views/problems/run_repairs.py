@@ -227,7 +227,10 @@ def _retry_in_flow(state: ClusterState, known: KnownFlow) -> SuggestedRepair | N
 
 
 def _needs_new_list(state: ClusterState, known: KnownFlow, job: Job, step: Step) -> bool:
-    """Return whether a retry would fail on the same list again. Only the repetition of a success can replace it."""
+    """Return whether a retry of the step would fail again on the same `for_each` list.
+
+    The list changes only if the successful step that has produced it runs again.
+    """
     run, for_each = find_run(state, step.run_id), job.definition.for_each
     if for_each is None or run is None or run.state is not RunState.FAILED or run.elements is not None:
         return False

@@ -91,7 +91,11 @@ def _crashing(state: ClusterState, key: str) -> ListedProblem | None:
 
 
 def _successor(state: ClusterState, key: str, call: Item) -> Job | None:
-    """Return the job that is probably the renamed one: it is newer than the call, and near the old function."""
+    """Return the job that probably replaces the call's renamed function, or None.
+
+    That is the consumer of the queue to which the calls were moved. Otherwise it is a job that is newer than the call,
+    and whose function has the same module or the same name.
+    """
     known = consumer_of(state, state.queues[key].moved_to) if state.queues[key].moved_to else None
     if known is not None and sight_of(state).key(known.key):
         return known

@@ -37,12 +37,13 @@ class _Open(NamedTuple):
 
 
 def _open_steps(state: ClusterState, first: Job) -> Iterator[_Open]:
-    """Yield them in the order of their flows' first failures."""
+    """Yield the open steps of the unrepaired flows that begin with `first`, ordered by each flow's first failure."""
     for row in tuple(state.unrepaired_flows.get(first.uid, {}).values()):
         run_ids, has_failed = open_steps(state, first, row) if row.is_requested else ([], False)
         kind = ProblemKind.FAILED.value if has_failed else ProblemKind.UNFINISHED.value if row.is_wrong else STOPPED
         yield from (_Open(kind, run_id.partition("/")[0], run_id, row) for run_id in run_ids)
-        # The first job stands for steps that are gone. For a flow by hand, as for a slot, the edit ends the problem.
+        # If the flow's failed steps no longer exist, list the problem under the first job. For a flow that was started
+        # manually, as for a scheduled one, removing the steps ends the problem instead.
         if not run_ids and row.is_problem and row.packed and not is_by_hand(row.flow_id):
             yield _Open(kind, first.uid, "", row)
 
@@ -133,7 +134,10 @@ def _repair(state: ClusterState, row: UnrepairedFlow) -> SuggestedRepair:
 
 
 def repair_of_limit(state: ClusterState, alert: OpenAlert, rows: list[UnrepairedFlow]) -> SuggestedRepair | None:
-    """Return the repair of a job with too many unrepaired flows: first of those that it keeps, then of the others."""
+    """Return the repair for a job with too many unrepaired flows.
+
+    The flows that the state still keeps come first. Then the repair says how to find the dropped flows.
+    """
     if not rows and not alert.run_id:
         return Look(
             job=alert.subject, note=f"their steps are gone: peercron flow dismiss {short_name(alert.subject)} --all"

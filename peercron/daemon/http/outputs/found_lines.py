@@ -32,7 +32,8 @@ class _Writers:
 def without_duplicates(answers: Sequence[Sequence[FoundLine]]) -> list[list[FoundLine]]:
     """Return each answer without the lines that an earlier answer has from the same attempt.
 
-    A line from a copy lacks its `node` if the state no longer records the attempt. It gives way to a line that has one.
+    A line from a copy lacks its `node` if the state no longer records the attempt. Of two duplicates, the line with a
+    `node` is kept.
     """
     kept: list[list[FoundLine]] = [[] for _ in answers]
     seen: defaultdict[tuple[str, str], _Writers] = defaultdict(_Writers)

@@ -274,7 +274,8 @@ class Opened:
                 await asyncio.sleep(SEARCH_S)
                 await pause_following(self._request, self._wanted)
             else:
-                # A follower has read the output as it was written, so it has missed nothing for want of a sync.
+                # A client that followed the live output has read the bytes as they were written. So do not warn it that
+                # bytes which were never synced may be lost.
                 is_doubt = missing is not None and missing.loss is Loss.POSSIBLE and not missing.elsewhere
                 self.missing = None if is_doubt and was_seen_live else missing
                 for part in self._rest(self.missing) if self.missing else ():
@@ -505,7 +506,7 @@ class _Search:
 
 
 def _is_empty(path: Path) -> bool:
-    """Return whether an output file has no bytes. Its first byte has created it, so it has lost them."""
+    """Return whether an output file is empty. That means data loss, because the file is created with its first byte."""
     with suppress(OSError):
         return not path.stat().st_size
     return False

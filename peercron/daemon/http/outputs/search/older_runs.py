@@ -24,7 +24,7 @@ class Lack(NamedTuple):
     why: str
     node: str
     outputs: int
-    #: The history has the token of only one attempt, so only a run with one can be fetched.
+    #: True only for a run with a single attempt, because the history stores the token of only one attempt.
     can_be_fetched: bool = False
 
 

@@ -145,7 +145,8 @@ class Remainder:
         wanted, (file, _) = Wanted(run, attempt), self._files.pop((run.id, attempt.token), (None, ""))
         tail, is_live = split_tail(attempt.output_tail)[1], attempt.state in LIVE_ATTEMPT_STATES
         if is_live and is_listed and (file is None or (run.id, attempt.token) in self._incomplete):
-            return  # its host has asked the writer
+            # The attempt's host has already asked the output's writer whether anything is missing.
+            return
         if not tail and OUTPUT_LOST in attempt.reason:
             self._add_gap(wanted, UNWRITTEN)
             if is_listed:
@@ -166,7 +167,10 @@ class Remainder:
             self._read_later(wanted)
 
     def _can_worker_vouch(self, attempt: Attempt) -> bool:
-        """Return whether a worker has the attempt, and would tell of a loss. An older voter would not pass that on."""
+        """Return whether the attempt is on a worker that would report a lost output.
+
+        The cluster needs the same feature level as the worker, because an older voter would not forward the report.
+        """
         worker = self._state.workers.get(attempt.member)
         return (
             worker is not None

@@ -68,7 +68,8 @@ async def put_namespace(request: web.Request, body: api.NamespaceBody) -> api.Na
     if flaw := flaw_of_namespace(changed_namespace(node_of(request).state, command)):  # keeps long lists out of the log
         raise Refused("invalid", words(flaw))
     refuse_newer_keys(state := await fresh_state(request), command)
-    is_repeated = await was_committed_before(request)  # then the state is no longer that before the change
+    # For a repeated request, the state already has the new settings, so there is nothing to compare for the notes.
+    is_repeated = await was_committed_before(request)
     notes = [] if is_repeated else notes_on_namespace(state, changed_namespace(state, command))
     await commit(request, command)
     view = _view(changed_namespace(node_of(request).state, command))

@@ -78,7 +78,10 @@ def _is_filtered(query: api.ExportQuery) -> bool:
 
 
 async def _chosen_resources(resources: list[Resource], jobs: list[Job], query: api.ExportQuery) -> list[Resource]:
-    """Return the resources that the jobs use. The export of a whole owner is its file, so it has all its own."""
+    """Return the resources that the jobs use. An export of all jobs of an owner also gets that owner's resources.
+
+    Such an export replaces the owner's job file, so it must have the unused resources too.
+    """
     is_whole_owner = bool(query.owner) and (query.namespace, query.tag) == (None, None)
     own = [each for each in resources if is_whole_owner and each.owner == query.owner]
     chosen = {(type(each), each.name): each for each in (*await used_resources(resources, jobs), *own)}
@@ -86,7 +89,10 @@ async def _chosen_resources(resources: list[Resource], jobs: list[Job], query: a
 
 
 def _exported_resource(resource: Resource, query: api.ExportQuery, owner: str) -> dict[str, Any]:
-    """Return the table of a resource. An owner edits its export, so its own resources must follow the file."""
+    """Return the TOML table of a resource. In a filtered export, the table gets `if_missing`.
+
+    The resources of the exported owner do not, because the owner's edits to the export must take effect.
+    """
     is_own = bool(query.owner) and resource.owner == query.owner
     return render_resource(resource, owner) | ({"if_missing": True} if _is_filtered(query) and not is_own else {})
 

@@ -261,7 +261,7 @@ async def move_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     except Refused as refused:
         if refused.detail != words(coded("move_name_taken", new_key)):
             raise
-        # The state calls it `invalid`, because its `conflict` means here that If-Match has failed.
+        # The state machine refuses a taken name as `invalid`, because for a move `conflict` means a failed If-Match.
         raise NameTaken(refused.detail) from None
     state = node_of(request).state
     notes = notes_on_move(state, key, find_job(state, new_key).definition) if command.definition is None else []
@@ -327,7 +327,9 @@ def as_new_job(state: ClusterState, spec: JobSpec, now_ms: int) -> tuple[JobSpec
     """Return the spec to store under a free name, the uid of a deleted job that returns or "", and notes on that."""
     if (deleted := returning_job(state, spec.definition, now_ms, is_applied=False, is_file=False)) is not None:
         if spec.paused is None and not has_had_task(deleted, spec.definition):
-            spec = replace(spec, paused=False)  # below RETURNING_TASKS, the job returns; at least it must run
+            # Below the level RETURNING_TASKS, a deleted job comes back even with another task. It must not inherit the
+            # pause of the deleted job then.
+            spec = replace(spec, paused=False)
         return spec, deleted.job.uid, _notes_on_return(deleted, spec, now_ms)
     if returning_job(state, spec.definition, now_ms, is_applied=False) is not None:
         return spec, "", ["this is a new job, without the history of the deleted job, which had another task"]

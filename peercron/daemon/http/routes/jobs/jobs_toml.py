@@ -155,7 +155,8 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     answer: api.Applied = {"changed": int(done.value or 0), "changes": changes}
     if notes:
         answer["notes"] = notes
-    if done.index <= planned_index:  # an earlier try has made the changes, so the plan above is not theirs
+    # An earlier try of this request has made the changes. The plan above was made after them, so it cannot list them.
+    if done.index <= planned_index:
         if lost := await notes_of_lost_answer(request, state, document, changes, of_resources):
             answer["notes"] = [*lost, *notes]
         return answer | {"changes": [], "repeated": True}
@@ -206,7 +207,10 @@ async def _for_cluster(
 
 
 async def _with_reverted_moves(state: ClusterState, document: JobsDocument) -> JobsDocument:
-    """Add the moves that undo the renames of a later commit, which the earlier commit cannot name."""
+    """Add `moved_from` to each job that the file has under its name from before a rename.
+
+    This happens when the commit with the rename is reverted: the older file cannot know the newer name.
+    """
     new, kept, moves = dict[str, Definition](), set[str](), dict[str, str]()
     async for spec in iterate_cooperatively(document.specs):
         kept.update(keys := (spec.key, *spec.moved_from))

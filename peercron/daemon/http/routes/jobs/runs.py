@@ -101,7 +101,10 @@ def _current(state: ClusterState, run: Run | HistoryRow) -> Run | HistoryRow | N
 
 
 async def _corrected(node: NodePort, runs: list[Run | HistoryRow], run_state: str | None) -> list[Run | HistoryRow]:
-    """Replace the runs whose end the history knows better. Leave them out if they were selected by their state."""
+    """Replace each run by its history row if that row corrects the run's outcome.
+
+    If the request filters by `run_state`, leave these runs out instead, because they matched by the wrong state.
+    """
     own = [(run.job_key, run.id, run.slot_ms, run.state) for run in runs if isinstance(run, Run)]
     better = await corrections(node, own)
     pairs = ((run, better.get(run.id) if isinstance(run, Run) else None) for run in runs)

@@ -101,7 +101,7 @@ async def silence_alerts(request: web.Request, body: api.SilenceBody) -> api.Sil
 async def _pattern_of(request: web.Request, given: str) -> str:
     """Return the pattern of a silence. A team's group or worker gets the namespace of that team.
 
-    For a sender with only one namespace, so does any other pattern that has none.
+    If the sender has only one namespace, every pattern without a namespace gets the sender's namespace.
     """
     own = rights_of(request).namespaces(Scope.RUN)
     if "/" in given or not own:

@@ -81,7 +81,8 @@ class _EventSource:
         self._holes: list[Hole] = []
         self._checked: Position = (0, 0)
         self._has_file = False
-        #: The stream skips holes up to this position, because its first item has named them. A later one ends it.
+        #: The stream skips holes in the audit log up to this position, because its first item has reported them to the
+        #: client. A later hole ends the stream.
         self._named: Position = (0, 0)
         self._missing: list[MissingTime] = []
         #: The losses of data changes that the stream has named or passed.

@@ -114,7 +114,10 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
 
 
 async def _on_node(state: ClusterState, views: Iterable[api.EndedRun], node: str) -> list[api.EndedRun]:
-    """Check the large runs, which the history finds by their groups. Mark those that the state no longer has."""
+    """Drop the runs that had no attempt on `node`. The history cannot tell that for runs on very many nodes.
+
+    If the state no longer has such a run, keep it and set `node_unknown`.
+    """
     kept = []
     async for view in iterate_cooperatively(views):
         if view.get("more_nodes") and node not in view["nodes"]:

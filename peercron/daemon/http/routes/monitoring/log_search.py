@@ -99,7 +99,7 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
 async def _share_of(
     request: web.Request, others: list[Member], own: list[api.FoundLine], left_s: float
 ) -> list[api.FoundLine]:
-    """Return those of this node's lines that no other member gives to a node of release 0.5, which would show both.
+    """Return the lines that this node should send to a node of release 0.5, which does not drop duplicates itself.
 
     A member of that release gives all that it has. Among the others, the first by name gives a line. If a member does
     not answer within `left_s`, a line may come twice, but none is lost.
