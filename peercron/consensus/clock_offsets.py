@@ -34,7 +34,7 @@ HISTORIES_MAX: Final = 64
 #: Two clocks may drift apart by this fraction of the elapsed time. Without this allowance, a peer's clock would seem to
 #: have jumped after a long gap between two measurements.
 DRIFT_SHARE: Final = 0.02
-#: A clock that seems this far behind the cluster's time was reset. A delayed message can explain less.
+#: A clock that seems this far behind the cluster's time was reset. A smaller lag may come from a delayed message.
 RESET_MS: Final = 60_000
 
 
@@ -110,7 +110,10 @@ class ClockOffsets:
             self._update_history(peer, -offset_ms, now_s)
 
     def note_stall(self, now_s: float) -> None:
-        """Keep the measurements valid for BACKLOG_S. By the messages that have waited, all peers would seem behind."""
+        """Keep the current clock offsets valid for BACKLOG_S after this member has stalled.
+
+        The messages that waited during the stall have old timestamps, so they would make all peers' clocks seem behind.
+        """
         for peer, (offset_ms, measured_s) in self._offsets.items():
             if measured_s > float("-inf"):
                 self._offsets[peer] = offset_ms, max(measured_s, now_s + BACKLOG_S - FRESH_S)
@@ -182,7 +185,7 @@ class ClockOffsets:
         return self.wall_ms(now_s) - self._correction_ms(now_s)
 
     def time_ahead_ms(self, now_s: float) -> int:
-        """Return how far the cluster's time is ahead of the clocks that count. 0: at most TIME_AHEAD_MS_MAX."""
+        """Return how far the cluster's time is ahead of `stamp_ms`, or 0 if that is at most TIME_AHEAD_MS_MAX."""
         ahead_ms = self.cluster_ms() - self.stamp_ms(now_s)
         return ahead_ms if ahead_ms > TIME_AHEAD_MS_MAX else 0
 

@@ -19,7 +19,8 @@ from peercron.first_use import dataclass
 from peercron.formats.wire.codec import to_plain
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 
-#: The command of a segment's first entry, if that may only stand for the last entry of a snapshot.
+#: Replaces the no-op command of a segment's first entry, because that no-op may be only a placeholder for the last
+#: entry of a snapshot.
 _UNKNOWN: Final = b""
 
 
@@ -104,7 +105,10 @@ class DamagedLog:
         return tuple(entries)
 
     def _configuration_of(self, info: SnapshotInfo) -> Configuration | None:
-        """Return the header of a snapshot. That of a damaged one counts only if its state has each seat too."""
+        """Return the configuration in a snapshot's header, or None if the header is unreadable or cannot be trusted.
+
+        The header of a damaged snapshot is trusted only if each of its seats also occurs in the snapshot's state.
+        """
         with suppress(SnapshotDamaged, OSError, TooOld, ValueError, TypeError, LookupError):
             header, state = split_header(self.store.contents(info))
             configuration = decode(header)

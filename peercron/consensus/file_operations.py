@@ -154,7 +154,8 @@ class FolderDisk:
         possible = max(at_least, min(wanted, left + space.spare_bytes))
         if at_least > left or possible - left >= RESERVED_AT_ONCE:
             try:
-                if possible - left > space.free_bytes:  # a failed try would take the rest for a moment
+                # An allocation that fails would take all free space for a moment, so do not try one that cannot fit.
+                if possible - left > space.free_bytes:
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
                 allocate_keeping_size(fd, os.fstat(fd).st_size, possible)
             except OSError as error:  # also if this file system cannot reserve
@@ -239,9 +240,9 @@ class FolderDisk:
 
 
 def _behind_end(fd: int) -> int:
-    """Return the bytes that a file has behind its end, in whole blocks.
+    """Return how many bytes are allocated beyond the end of a file, rounded down to whole blocks.
 
-    The count of blocks tells, because some file systems accept a reservation and allocate nothing.
+    This reads the file's block count, because some file systems accept a reservation and allocate nothing.
     """
     status = os.fstat(fd)
     return max(0, status.st_blocks * 512 - status.st_size) // _BLOCK_BYTES * _BLOCK_BYTES

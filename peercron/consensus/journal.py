@@ -343,7 +343,7 @@ class Journal:
             self._replay(name, newest=name == self._segments[-1])
         self._commit = self._entries[0][1]
         has_old_mark = INCOMPLETE_MARK in self._disk.names()
-        # After a reboot, whole frames may be missing, of which no torn one tells.
+        # After a reboot, whole unsynced frames may be missing even if the segment has no torn tail.
         has_lost = bool(self.cut_bytes) or self._has_rebooted or has_old_mark
         self._write_again(self._segments[-1], has_lost=has_lost)
         self.incomplete = self.incomplete or has_lost
@@ -373,7 +373,10 @@ class Journal:
         self.refill_reserve()
 
     def _parts(self, name: str, begin: int, *, padding: int | None) -> Iterator[bytes]:
-        """Yield the intact bytes of a segment from `begin` on. With `padding`, INCOMPLETE records that long follow."""
+        """Yield the intact bytes of a segment from the offset `begin` on.
+
+        Unless `padding` is None, then yield INCOMPLETE records that hold `padding` zero bytes in total.
+        """
         for offset in range(begin, self.bytes, COPIED_AT_ONCE):
             yield self._disk.read(name, offset, min(COPIED_AT_ONCE, self.bytes - offset))
         if padding is not None:
@@ -444,5 +447,8 @@ def _frame_of(records: Sequence[tuple[Any, ...]]) -> bytes:
 
 
 def _must_outlive_power(record: tuple[Any, ...]) -> bool:
-    """Return whether the loss of a record could give a term two leaders, or leave the members without one."""
+    """Return whether a record must be synced even with --durability memory: any record but an ordinary log entry.
+
+    The loss of such a record could give a term two leaders, or leave the cluster without a leader.
+    """
     return bool(record[0] != ENTRY or record[3][:1] == CONFIGURATION)

@@ -181,7 +181,7 @@ class Replica:
         return self._handlers[checked["type"]](peer, checked) is not NO_STEP
 
     def _detect_stall(self, now_s: float) -> None:
-        """Tell the clocks of a gap in the heartbeats that is long enough to make a right clock seem wrong."""
+        """Call `clocks.note_stall` if this member was inactive for so long that a correct clock could seem wrong."""
         if now_s - self._active_s > CLOCK_BOUND_MS / 1000 and self.kernel.leader is not None:
             self.clocks.note_stall(now_s)
         self._active_s = now_s
@@ -213,9 +213,10 @@ class Replica:
         return None
 
     def synced(self, *, began_s: float, now_s: float) -> list[tuple[str, Message]]:
-        """Record a flush of the journal. Returns the messages that tell the peers of a slow one.
+        """Record how long a flush of the journal took. Returns reports for the peers if `report_ms` has changed.
 
-        Send them before the `late` ones, so that the leader does not take an acknowledgement for that of a fast member.
+        Send the reports before the `late` messages. Otherwise the leader would get this member's acknowledgement while
+        it still counts this member as fast.
         """
         if not self._syncs.record(now_s - began_s):
             return []

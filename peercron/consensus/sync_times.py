@@ -29,7 +29,8 @@ class SyncTimes:
         self._reports_ms: dict[str, int] = {}
         #: The median of the recent syncs. 0: this member is not slow.
         self.slow_ms = 0
-        #: The longest recent sync. 0: this member does better than any slow one.
+        #: The longest recent sync, as reported to the peers. 0: the syncs are so short that this member does better
+        #: than any slow member.
         self.report_ms = 0
 
     def record(self, seconds: float) -> bool:

@@ -154,9 +154,10 @@ def need_of_silence(pattern: str) -> Need:
 
 
 def rights_for_plan(rights: Rights, namespaces: Iterable[str]) -> Rights:
-    """Return the rights by which `plan` judges a file with jobs in these namespaces.
+    """Return the rights with which `plan` checks a job file that has jobs in these namespaces.
 
-    A caller that may apply there gets the refusals of `apply`. Any other plans as the author of all that it can read.
+    A caller that may apply jobs there keeps its own rights, so `plan` shows what `apply` would refuse. Any other caller
+    is treated as if it could define jobs in each namespace that it can read.
     """
     if rights.namespaces(Scope.JOBS) and all(rights.has(Scope.JOBS, name) for name in namespaces):
         return rights
@@ -204,7 +205,11 @@ def _needs_of_hosts(row: Namespace, definition: Definition, present: Definition 
 
 
 def _runs_the_same(present: Definition, definition: Definition) -> bool:
-    """Return whether an edit leaves alone what the job's hosts do. The team could always start and pause the job."""
+    """Return whether an edit changes only the _LABELS, or the _SCHEDULE of a timed or manual job.
+
+    The job's hosts then run the same task. A new schedule gives the team no new power, because the team can already
+    start and pause the job.
+    """
     is_by_time = all(isinstance(each.trigger, (*TIMED, ManualTrigger)) for each in (present, definition))
     fields = (*_LABELS, *(_SCHEDULE if is_by_time else ()))
     return replace(present, **{name: getattr(definition, name) for name in fields}) == definition
@@ -246,7 +251,11 @@ def _needs_of_shared_resources(row: Namespace, definition: Definition) -> Iterat
 
 
 def _needs_of_names(definition: Definition) -> Iterator[Need]:
-    """Yield a need for each name with a namespace. A follower gets results, fails the flow and prevents deletion."""
+    """Yield the scope needed for each upstream job, lock, queue, event, key and calendar that the definition names.
+
+    `after` needs the scope `jobs`, because a downstream job reads the upstream job's results, can fail its flow, and
+    prevents its deletion.
+    """
     trigger, own = definition.trigger, definition.namespace
 
     def need(key: str, scope: Scope, name: str, *cause: object) -> Need:
@@ -338,7 +347,11 @@ def _may_use_pool(state: ClusterState, definition: Definition, namespace: str) -
 
 
 def _may_have_priority(state: ClusterState, definition: Definition, namespace: str) -> bool:
-    """Return whether the job passes no runs of others, unless an administrator has given it this priority."""
+    """Return whether a confined caller may give the job this priority, which could put its runs before other teams'.
+
+    The caller may give a priority up to 0, or up to the job's present priority. It may give any priority in a pool that
+    the namespace owns or that has its name.
+    """
     present = _present(state, definition)
     granted = max(0, present.priority) if present is not None else 0
     return definition.priority <= granted or is_pool_of_application(definition.pool, namespace)

@@ -89,7 +89,7 @@ REMOVED_NAMES: Final = from_level(3)
 RESTORE_LOSES_ONCE: Final = from_level(3)
 #: A retry with `on = "same_node"` stays on its node, even if the job could fail back to a preferred one.
 RETRY_BEFORE_FAIL_BACK: Final = from_level(3)
-#: An item that was returned to its queue gets a new run if its old run is still running.
+#: An item that was returned to its queue gets a new run if the run that returned it is still running.
 RETURNED_ITEMS: Final = from_level(3)
 #: A run whose job changes to a mode with shards leaves the queues of pools and locks, which its shards then join.
 SHARDS_QUEUE_INSTEAD: Final = from_level(3)
@@ -222,7 +222,7 @@ LEFT_OUT_RESULTS: Final = from_level(6)
 MERGED_JOIN_ENDS: Final = from_level(6)
 #: A one-off job whose run has failed stays for a retry, and has no problem meanwhile.
 ONE_OFF_RETRIES: Final = from_level(6)
-#: A young attempt has a `lost_after` too, and the lease of a member can grow.
+#: An attempt has a default `lost_after` as soon as it is granted, and the lease of a member can grow.
 PATIENCE: Final = from_level(6)
 #: A pool serves its runs strictly by rank, and a job takes only as many items as its pool can start.
 POOL_ORDER: Final = from_level(6)

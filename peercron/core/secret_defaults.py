@@ -11,7 +11,8 @@ from typing import Final
 
 from peercron.first_use import lazy_pattern
 
-#: As in `system.redaction`: a shorter value is never masked, and one below the second length only for its name.
+#: As in `system.redaction`: a value shorter than _SECRET_CHARS_MIN is never a secret. A value shorter than
+#: _LONG_CHARS_MIN is a secret only if its name suggests one.
 _SECRET_CHARS_MIN, _LONG_CHARS_MIN = 4, 8
 _FLAGS: Final = frozenset({"true", "false", "none", "null"})
 _SECRET_NAME: Final = lazy_pattern(

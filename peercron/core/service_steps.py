@@ -56,7 +56,7 @@ class ServiceStep:
     host: str = ""
 
     def of(self, about: Literal["member", "worker"]) -> ServiceStep:
-        """Return the step for an advice that another kind of process may show."""
+        """Return a copy that says whether the step is for a member or a worker, so that any process can show it."""
         return replace(self, about=about)
 
 
@@ -70,9 +70,10 @@ RECOVER: Final = ServiceStep(Action.RECOVER)
 
 
 def change_setting(flag: str, value: str | None = None) -> ServiceStep:
-    """Return the step that changes a setting. None: the user chooses the value. Empty: the setting is removed.
+    """Return the step that changes a setting. If `value` is None, the user chooses it. "" removes the setting.
 
-    The error of a command shows this step only if it says `of` whom it is, because commands have such flags too.
+    A command's error shows this step only if `ServiceStep.of` has marked it for a member or a worker. Otherwise the
+    flag could be the command's own.
     """
     return ServiceStep(Action.CHANGE_SETTING, (flag,) if value is None else (flag, value))
 
@@ -83,9 +84,10 @@ def remove(name: str) -> ServiceStep:
 
 
 class Advised(str):
-    """A text with the steps that it asks for. A text that is made from it has none, unless `advised` passes them on.
+    """A string of advice that also carries the steps which it asks for.
 
-    Another process gets only the text, unless its steps are sent beside it; see `formats.service_steps`.
+    A string that is derived from it loses the steps, unless `advised` passes them on. Another process gets only the
+    text, unless the steps are sent beside it; see `formats.service_steps`.
     """
 
     steps: tuple[ServiceStep, ...] = ()

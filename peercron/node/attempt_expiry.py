@@ -62,7 +62,8 @@ class AttemptExpiry:
     def _beyond_lease_s(self, state: ClusterState, attempt: Attempt) -> float:
         """Return how long the attempt may outlive a lease of the profile: its `lost_after`, plus the lease's growth."""
         lease_s = state.members[attempt.member].info.lease_ms / 1000
-        if state.level in rules.PATIENCE and is_of_old_cluster(state, attempt):  # it may have grown in lost writes
+        # The member's lease may have grown in log entries that a recovery or a restore has lost.
+        if state.level in rules.PATIENCE and is_of_old_cluster(state, attempt):
             lease_s = max(lease_s, self._longest_lease_s)
         return attempt.lost_after_ms / 1000 + max(0.0, lease_s - self._leases.lease_s)
 

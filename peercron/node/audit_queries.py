@@ -28,7 +28,7 @@ class Hole(NamedTuple):
 
 class OldEntries(NamedTuple):
     events: list[Event]
-    #: The range that is left: after the first position, up to the second. None: nothing.
+    #: The range for the next page, as (exclusive start, inclusive end). None: this is the last page.
     rest: tuple[Position, Position] | None
 
 

@@ -278,7 +278,10 @@ class DataDir(LockedDirectory):
             super()._store(text, each)
 
     def _may_overwrite(self, text: str, name: str) -> bool:
-        """Allow it for one file of the identity while the other one is intact. The checksum reveals a torn write."""
+        """Return whether a file may be overwritten in place. An identity file may be, while its other copy is intact.
+
+        After a torn write, the checksum reveals the damage, and the node reads the other copy.
+        """
         other = {IDENTITY: IDENTITY_COPY, IDENTITY_COPY: IDENTITY}.get(name)
         return super()._may_overwrite(text, name) if other is None else self._is_intact(other)
 

@@ -135,6 +135,7 @@ def events_from(text: str, index: int, empty: EventLog | None = None) -> EventLo
             for row in rows:
                 part.append(Event(*row))
         data = events.audit.data_changes
-        if saved.losses is not None or not data.floor[0]:  # else release 0.6.0 has lost some, and not said whose
+        # Release 0.6.0 saved no `losses`. If it has dropped data changes, their namespaces are unknown.
+        if saved.losses is not None or not data.floor[0]:
             data.floor_ms, data.lost = saved.losses or (0, {})
     return events

@@ -1,4 +1,4 @@
-"""Queries this node's history: finds an old run, and reports the periods for which runs may be missing."""
+"""Queries this node's history: finds an ended run, and reports the periods for which runs may be missing."""
 
 from __future__ import annotations
 

@@ -477,7 +477,10 @@ class History:
         )
 
     async def _write_audit(self, file: HistoryFile, *, is_forced: bool) -> None:
-        """Write the pending entries of the audit log. `is_forced`: even if there are none, note how far it is whole."""
+        """Write the pending entries of the audit log.
+
+        `is_forced`: write even without entries, so that the file records up to which index its audit log is complete.
+        """
         if self._audit or is_forced:
             state = self._machine.state
             batch, now_ms = self._audit.batch(state, file.audit_through), state.now_ms
@@ -549,7 +552,10 @@ def _stopper(closing: threading.Event) -> Callable[[], bool]:
 
 
 def _key_of(state: ClusterState, fork: Fork, uid: str) -> str | None:
-    """Return the key of a job from before a recovery or a restore. A later uid may mean a different job in each."""
+    """Return the current key of a job that was created before a recovery or a restore, or None.
+
+    A uid from after that point gets None, because it may mean a different job in each of the two clusters.
+    """
     if int(uid.partition("-")[0], 16) >> GENERATION_SHIFT >= max(state.takeover_generation, fork.generation) - 1:
         return None
     job = state.jobs.get(uid)

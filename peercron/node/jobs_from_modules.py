@@ -78,8 +78,8 @@ class Rivals(NamedTuple):
     moved: list[str]
     #: Key -> the error, for the jobs that both modules define.
     clashes: dict[str, str]
-    #: Keys of the jobs that need no word: a process with older code has declared them here, or a package and its
-    #: module both have them.
+    #: Keys of the jobs that the import skips without a warning: a process with older code has declared them here, or a
+    #: package and its module both have them.
     outdated: list[str]
 
 

@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 LATE_SHARE: Final = 0.8
 #: A lease then doubles, until it covers this many times the wait for that renewal.
 RESERVE: Final = 3
-#: A lease is halved after this time without a renewal that would have been late for half of it.
+#: A lease is halved after this time, if all renewals in that time would have been on time for the halved lease.
 QUIET_S: Final = 120.0
 
 
@@ -46,7 +46,11 @@ class LeaseLength:
         self._quiet_since_s = self._may_ask_less_s = -math.inf
 
     def observe(self, waited_s: float, now_s: float, *, has_new_leader: bool = False) -> None:
-        """Note that the last confirmed renewal is `waited_s` old. An election excuses all but the end of the lease."""
+        """Adapt the wanted length of the lease. `waited_s`: the age of the last confirmed renewal.
+
+        An election delays renewals. So with `has_new_leader`, the lease grows only if the wait has used up all the time
+        until attempts get TERM.
+        """
         covering_ms = waited_s * 1000 / self._stop_share
         needed_ms = covering_ms if has_new_leader else covering_ms / LATE_SHARE
         if needed_ms > self.wanted_ms:

@@ -111,7 +111,8 @@ class Search:
             return
         if owner != uid and owner in older.jobs and owner not in self.foreign:
             return
-        # A retry keeps the id of its flow, and repeats the successes that this had before.
+        # A retried flow keeps its id. So only the successes that ended after the older state count for a live flow: the
+        # retry is meant to repeat the earlier ones.
         is_of_live_flow = found.flow in older.flows and (found.ended_ms is None or found.ended_ms >= older.now_ms)
         origins = [found.run_id] * (found.run_id in older.runs) + [found.flow] * is_of_live_flow
         if work_key(uid, found.slot_ms) not in self.successes and self._counts[uid] < SUCCESSES_PER_JOB_MAX:

@@ -488,10 +488,11 @@ class NodeSessions:
         self._owner.lease_extended(sent_s + stop_s, sent_s + kill_s)
 
     def _end_endless_lease(self) -> None:
-        """Let the lease begin now. An only member sends no renewals, so the last one may be of any age.
+        """Start a finite lease now, because this node is no longer the only member.
 
-        That is as safe as a confirmed renewal. No other member can lead before this one has voted for it, and this
-        one, as the leader, counts from now too.
+        An only member sends no renewals, so its last renewal may be of any age. Counting from now is as safe as a
+        confirmed renewal: no other member can lead without this node's vote, and this node, as the leader, also counts
+        the lease from now.
         """
         self._must_renew.set()
         if self.is_open and self.leader_sessions is not None:

@@ -71,7 +71,10 @@ def _accept_corrected_founders(settings: Settings, dependencies: NodeDependencie
 
 
 def discard_founding(dependencies: NodeDependencies, data_dir: DataDir) -> None:
-    """Make the directory of a founder that never took part new. After a crash, the next start must call this again."""
+    """Delete the log and the identity of a founder that never took part, so that its data directory counts as new.
+
+    If the process crashes meanwhile, the file DISCARDING remains, and the next start must call this again.
+    """
     data_dir.write_note(DISCARDING, "")
     delete_log(dependencies)
     data_dir.forget()

@@ -148,7 +148,7 @@ class Planning:
             self._sessionless_s = now_s
         elif now_s - self._sessionless_s > self._sessions.lease_s_of(self._driver.replica.me) + SESSION_S:
             return Obstacle(Cause.SESSION, advised("it has opened no session; see its log and check its disk", SEE_LOG))
-        # As the leader, it would keep all others waiting too.
+        # A node that waits for its grown lease to run out should not lead, because all other nodes would wait too.
         return Obstacle(Cause.SESSION, AWAITS_LEASE) if self._sessions.awaits_grown_lease else None
 
     def _of_clock(self) -> Obstacle | None:

@@ -23,7 +23,8 @@ from peercron.node.state_machine import StateMachine
 
 log = logging.getLogger(__name__)
 
-#: A time that has lasted for this many checks, an hour, is as credible as the one before it.
+#: A member remembers the time of this many checks, which is an hour. An earlier jump causes no automatic rewind,
+#: because a time that has lasted so long is as credible as the time before the jump.
 CHECKS_REMEMBERED: Final = 1_800
 #: The time must be ahead in this many checks in a row, so that all clocks are measured again meanwhile.
 CHECKS_AHEAD: Final = 4

@@ -238,9 +238,11 @@ async def _end_runs(node: NodePort, upload: SnapshotUpload) -> None:
 
 
 def _attempts_left(state: ClusterState, upload: SnapshotUpload) -> int:
-    """Return how many attempts must still end. One from an earlier restore must too, if this one would forget it.
+    """Return how many attempts must still end before the snapshot can replace the state.
 
-    A snapshot without any of the present jobs cannot repeat their runs. So a wrong file is corrected at once.
+    An attempt that was inherited from an earlier restore counts if this snapshot does not have it. It does not count if
+    the snapshot has none of the present jobs, and so cannot repeat their runs. So a user who has restored the wrong
+    file can restore the right one at once.
     """
     left = attempts_before_restore(state)
     inherited = inherited_tokens(state)

@@ -113,7 +113,8 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
     )
     definition = run.definition or job.definition
     if definition.pool != job.definition.pool and state.level in rules.POOL_ORDER:
-        definition = replace(definition, pool=job.definition.pool)  # the attempt counts where it has got its place
+        # The attempt must count against the job's current pool, because that pool has given it the place.
+        definition = replace(definition, pool=job.definition.pool)
     granted = replace(
         run,
         state=RunState.RUNNING,

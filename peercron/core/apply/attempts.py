@@ -187,7 +187,10 @@ def _ends_step(state: ClusterState, shard: Run) -> bool:
 
 
 def _retry_after_ms(command: AttemptFinished) -> int:
-    """Return the nearest allowed request for a retry. A refusal would leave the attempt live."""
+    """Return the command's `retry_after_ms`, clamped to the allowed range, or 0 unless the attempt has failed.
+
+    An invalid value is clamped, because refusing the command would leave the attempt live.
+    """
     return max(USUAL_PAUSE, min(command.retry_after_ms, DELAY_MS_MAX)) if command.outcome is AttemptState.FAILED else 0
 
 

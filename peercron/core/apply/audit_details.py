@@ -97,7 +97,10 @@ def changes_of_restored_jobs(before: Mapping[str, Job], state: ClusterState) -> 
 
 
 def changes_of_tokens(before: Mapping[bytes, Token], state: ClusterState) -> Iterator[Change]:
-    """Yield a change for each token that has gone, come or changed. A replaced one has only that of its successor."""
+    """Yield an audit change for each token that was revoked, created or changed since `before`.
+
+    If a new token has replaced a token of the same name, yield only the creation.
+    """
     names = {token.name for token in state.tokens.values()}
     for token in before.values():
         if token.name not in names and token.alive(state.now_ms):
@@ -121,7 +124,10 @@ def _rights_of_token(token: Token) -> Facts:
 
 
 def changes_of_namespaces(before: Mapping[str, Namespace], state: ClusterState) -> Iterator[Change]:
-    """Yield a change for each namespace whose settings have gone or were set. It has also the unchanged settings."""
+    """Yield an audit change for each namespace whose settings were deleted or set since `before`.
+
+    The details of a `set_namespace` list the unchanged settings too.
+    """
     yield from (Change("delete_namespace", name) for name in before if name not in state.namespaces)
     for name, row in state.namespaces.items():
         if row is not before.get(name):

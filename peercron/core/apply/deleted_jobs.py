@@ -1,4 +1,4 @@
-"""Keeps deleted jobs within their limits, and gives a job that returns its rows back."""
+"""Keeps the rows of deleted jobs within limits, and restores these rows when a deleted job is created again."""
 
 from __future__ import annotations
 
@@ -57,7 +57,10 @@ def keep_for_return(state: ClusterState, job: Job) -> None:
 
 
 def disown_deleted_jobs(state: ClusterState, namespace: str) -> None:
-    """Put the deleted jobs of a namespace into one that nobody can name. None returns, and no team sees their runs."""
+    """Move the deleted jobs of a purged namespace to "NAME (purged)", which is not a valid namespace.
+
+    So none of these jobs can be brought back, and no team can see their runs.
+    """
     for uid, key in list(state.deleted_jobs.items()):
         if key.startswith(f"{namespace}/"):
             state.deleted_jobs[uid] = f"{namespace} (purged){key.removeprefix(namespace)}"

@@ -95,7 +95,8 @@ def lose_or_disconnect(state: ClusterState, ended: Member, reason: str, *, succe
     adopted all that it holds. None: the session has expired.
     """
     are_dead = successor is not None and is_same_host(ended.info, successor)
-    # A clone of the only member would be a cluster of its own. So that member's word counts, even from a new container.
+    # If the only member has not adopted an attempt, the attempt counts as dead, even if the member is in a new
+    # container. A clone of that member cannot have sent the command, because the clone would be a cluster of its own.
     is_alone = successor is not None and state.level in rules.PATIENCE and is_only_member(state, successor.id)
     for listed, attempt in disconnected_on(state, ended.info.id):
         if not _is_of(ended, attempt):
@@ -124,10 +125,11 @@ def possible_lost_after_ms(state: ClusterState, run: Run) -> int:
 
 
 def _is_worth_a_wait(state: ClusterState, run: Run) -> bool:
-    """Return False if the live attempt starts only after a log entry that is missing: its start, or its release.
+    """Return whether to wait for a disconnected attempt. False: the attempt cannot have started, so lose it at once.
 
-    A part that belongs to its node waits even for its start, because its work would otherwise stay undone. At a
-    barrier it holds up the others, so it waits only if they cannot start without it.
+    An attempt with at_most_once starts only after the log has its start, and a shard at a barrier only after its
+    release. The cluster still waits for two kinds of unstarted shards: a shard that is pinned to its node, because no
+    other node would do its work, and a shard at a barrier if the quorum cannot be reached without it.
     """
     attempt, definition = run.attempts[-1], run.definition
     if attempt.state is AttemptState.STARTED or definition is None:

@@ -160,7 +160,11 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
 
 
 def _long_gap(known: Span | None, command: Fire, chosen: list[int]) -> Span | None:
-    """Return `Cursor.long_gap` after a plan. A gap yields to a longer one, or once it is older than it is long."""
+    """Return the new `Cursor.long_gap` after a Fire command. A gap that directly follows the known gap extends it.
+
+    Another gap replaces the known gap if the time between their ends exceeds the length of the known gap. So a longer
+    gap always replaces it, and a shorter gap does once the known gap is old.
+    """
     first_ms, last_ms = command.after_ms + 1, chosen[0] - 1 if chosen else command.through_ms
     if known is not None and known[1] == command.after_ms:
         return known[0], last_ms

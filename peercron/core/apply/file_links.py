@@ -38,7 +38,7 @@ def _store(state: ClusterState, job: Job) -> None:
 
 
 def with_links_for_owner(job: Job, owner_before: str) -> Job:
-    """Return an edited job without what was known about its files, as far as a new owner outdates that."""
+    """Return the edited job. If it has a new owner, clear `linked_owners`, and drop that owner from `released_by`."""
     if (owner := job.definition.owner) == owner_before:
         return job
     return replace(job, linked_owners=(), released_by=tuple([each for each in job.released_by if each != owner]))

@@ -306,7 +306,10 @@ def _flaw_of_status(state: ClusterState, status: JobStatus | None) -> str:
 
 
 def _is_changed(before: Job | None, after: Job) -> bool:
-    """Return whether a file has done more to a job than to adopt its pause, which no plan shows."""
+    """Return whether applying a file has changed the job.
+
+    Filling in a missing `pause_source` does not count as a change, because `plan` does not show it.
+    """
     if before is None or before.pause_source is not None or after.pause_source is None:
         return after is not before
     return replace(before, pause_source=after.pause_source) != after
@@ -333,7 +336,10 @@ def _set_status(state: ClusterState, job: Job, paused: bool | None, status: JobS
 def _set_status_by_hand(
     state: ClusterState, job: Job, paused: bool | None, status: JobStatus | None, *, is_new: bool
 ) -> None:
-    """Do `_set_status` for a single job. An edit that only repeats the pause of a file leaves it to that file."""
+    """Call `_set_status` for a single job, and record a changed status as set by hand.
+
+    If the edit only repeats the pause that a file has set, the file stays the source of the pause.
+    """
     _set_status(state, job, paused, status, is_new=is_new)
     if state.jobs[job.uid] is not job:
         _note_pause_source(state, job.uid, PauseSource.HAND)

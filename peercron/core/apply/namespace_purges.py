@@ -32,9 +32,9 @@ from peercron.core.queries.leftovers import Leftovers, leftovers_of, live_runs_i
 
 @applies(PurgeNamespace)
 def purge_namespace(state: ClusterState, command: PurgeNamespace) -> Verdict:
-    """Purge a namespace. Returns how many of its runs must end first; then it has only lost its jobs and callers.
+    """Purge a namespace. If it still has live runs, remove only its jobs and callers, and return the number of runs.
 
-    A live run could still write there, and its worker must report its end.
+    The data and the workers must stay until then: a live run can still write data, and its worker must report its end.
     """
     name = command.name
     if name not in state.namespaces and name not in state.ended_namespaces:

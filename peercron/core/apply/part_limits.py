@@ -23,7 +23,10 @@ def declare_part_limits(state: ClusterState, limits: Iterable[tuple[str, int]], 
 
 
 def without_outdated_part_limit(job: Job, before: Definition) -> Job:
-    """Return an edited job without the limit, if it now has its own, or its import no longer keeps it up to date."""
+    """Return the edited job, with `default_per_node` cleared if that default is outdated.
+
+    The default is outdated if the job now sets its own limit, or if its import no longer updates the default.
+    """
     is_kept = _takes_default(job.definition) and job.definition.owner == before.owner
     return job if is_kept or not job.default_per_node else replace(job, default_per_node=0)
 

@@ -234,7 +234,7 @@ def take_back_item(state: ClusterState, run: Run) -> None:
 
 
 def _pin_item(state: ClusterState, run: Run) -> None:
-    """Keep the item's next run on the node that this one must not leave."""
+    """Copy the run's `stays_on` to its queue item, so that the item's next run is pinned to the same node."""
     if run.stays_on and not run.posted and (delivery := state.deliveries.get(run.delivery)) is not None:
         items = state.items[delivery.queue]
         items[delivery.items[0]] = replace(items[delivery.items[0]], stays_on=run.stays_on)

@@ -66,7 +66,8 @@ def _may_be_own(state: ClusterState, snapshot: ClusterState) -> bool:
     if any(member.info.incarnation in incarnations for member in snapshot.members.values()):
         return True
     has_forgotten_some = len(state.removed) >= REMOVED_KEPT
-    # The id of a founder is its address, which a new cluster can have too. So only a cluster with tokens is that wary.
+    # A founder's id is its address, so a snapshot of another cluster can have the id of a removed member too. Because
+    # this evidence is weak, it counts only in a cluster that has tokens.
     return bool(state.tokens) and (has_forgotten_some or any(each in state.removed for each in snapshot.members))
 
 

@@ -48,7 +48,10 @@ def _update_item(state: ClusterState, run: Run) -> None:
 
 
 def _follow_in_slots_and_steps(state: ClusterState, job: Job) -> None:
-    """Below `rules.GIVEN_PARAMS`, the params of another run may have been given, and only look like defaults."""
+    """Give the job's new default params to its waiting runs of slots and of flow steps, below `rules.GIVEN_PARAMS`.
+
+    Other runs keep their params, because these levels do not record whether a user gave a value or it was a default.
+    """
     for run in live_runs(state, job.uid):
         flow, name = state.flows.get(run.flow), run.id.partition("/")[2]
         is_of_schedule = name.isdecimal() or (run.manual and "-" in name)  # a slot, or one of a backfill

@@ -154,7 +154,10 @@ def admit(state: ClusterState, job: Job, request: RunRequest, *, granting: bool 
 
 
 def _flow_of_skipped_event(state: ClusterState, job: Job, request: RunRequest) -> str:
-    """Begin the flow that keeps the params of a skipped event for a repair. The caller of a webhook is told instead."""
+    """Begin a flow for a skipped event, so that a repair has the event's params. Returns the flow's id, or "".
+
+    A skipped webhook call gets no flow, because its caller is told that no run has started.
+    """
     is_event = request.is_first_step and not request.manual and not isinstance(job.definition.trigger, HookTrigger)
     if not (is_event and request.params and job.key in state.followers and state.level in rules.UNREPAIRED_FLOWS):
         return ""
@@ -164,7 +167,10 @@ def _flow_of_skipped_event(state: ClusterState, job: Job, request: RunRequest) -
 
 
 def _must_wait_for_live_flows(state: ClusterState, job: Job, *, is_retry: bool) -> bool:
-    """Return whether a new flow waits although its policy has no queue: a retry for any flow, a slot for a repair."""
+    """Return whether a new flow must wait for the job's live flows, although its overlap policy does not queue.
+
+    A retry waits for any live flow. The flow of a slot waits only for a live repair that is not cancelled.
+    """
     flows = state.live_flows.get(job.uid, ())
     if is_retry:
         return bool(flows)
@@ -184,7 +190,8 @@ def _make_way(state: ClusterState, job: Job, run_id: str, *, is_retry: bool) -> 
             if not run.is_repair or is_under_way(run):
                 cancel(state, run, coded("replaced", run_id))
         if job.definition.mode is Mode.QUEUE and state.level in rules.POOL_ORDER:
-            update_waiting_runs(state, job)  # a run from before that mode is not replaced, and may be the next one
+            # A run that was created before the job changed to mode queue is not replaced, and may be next to start.
+            update_waiting_runs(state, job)
     return why_not
 
 
@@ -323,7 +330,8 @@ def _leave_unstarted(state: ClusterState, run: Run, request: RunRequest) -> None
 def _with_admission(state: ClusterState, run: Run, repair: Repair | None, *, is_rerun: bool) -> Run:
     """Return a new run with the fields that `queries.slots.admission` reads.
 
-    A backfill can be faster than the leader. The scheduled run then counts as a repair, so that it yields to that one.
+    A backfill can create a run for a slot before the leader does. The scheduled run is then marked as a repair too, so
+    that it yields to the backfill's run.
     """
     if repair is not None:
         mark_as_repair(state, run.flow, repair)
@@ -728,9 +736,11 @@ def _next_in_window(state: ClusterState, run: Run) -> Iterator[Run]:
 
 
 def _locks_leave_room(state: ClusterState, run: Run, turns: int) -> bool:
-    """Return whether a further part gets its turn in a full window, so that those that wait for a lock hold up none.
+    """Return whether the next part may get its turn although the window of `concurrency.per_job` parts is full.
 
-    `turns`: how many parts have had their turn. Only one at a time beyond the window waits for anything but its lock.
+    With a lock for each element, parts that wait for their locks must not block the later parts. So the next part gets
+    its turn once the previous part has ended, has had an attempt, or waits for its lock.
+    `turns`: how many parts have had their turn.
     """
     job = state.jobs.get(run.job_uid)
     if job is None or job.definition.for_each is None or job.definition.lock_per != job.definition.for_each.param:

@@ -83,7 +83,7 @@ def _store(state: ClusterState, command: CreateToken) -> Verdict:
 
 @applies(RevokeToken)
 def revoke_token(state: ClusterState, command: RevokeToken) -> Verdict:
-    """Revoke an access token. The personal tokens end with the last other one."""
+    """Revoke an access token. Revoking the last token that is not personal also deletes all personal tokens."""
     digest = _digest_of(state, command.name)
     if digest is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_token", command.name[:128])

@@ -20,9 +20,10 @@ from peercron.core.row_copies import replace
 
 
 def take_most_urgent_item(state: ClusterState, job: Job, run: Run) -> Run | None:
-    """Exchange the item of a starting run for one that comes before it. Returns the new row, or None if none does.
+    """Exchange the item of a starting run for the job's most urgent item. Returns the run's new row.
 
-    That item is the next one of the queue, or that of another waiting run.
+    The most urgent item is the next item of the queue, or the item of another waiting run. Returns None if the run
+    keeps its item.
     """
     if not run.delivery or state.level not in rules.URGENT_ITEMS or (own := _free_item_of(state, job, run)) is None:
         return None
@@ -55,7 +56,7 @@ def with_progress(job: Job, run: Run, item: Item) -> Run:
 
 
 def _free_item_of(state: ClusterState, job: Job, run: Run) -> Item | None:
-    """Return the item of a run that has not begun, if any other such run could take it instead."""
+    """Return the item of a run that has not begun, if the job's other waiting runs could take that item instead."""
     delivery = state.deliveries.get(run.delivery)
     if delivery is None or delivery.queue != job.definition.queue or run.state is not RunState.QUEUED:
         return None
@@ -71,7 +72,10 @@ def _fits_any_run(job: Job, item: Item) -> bool:
 
 
 def _hand_over(state: ClusterState, job: Job, item: Item, run: Run) -> Run:
-    """Put an item into the delivery of a run, and return the run's new row. Its slot is not before the item was due."""
+    """Put an item into the delivery of a run, and return the run's new row.
+
+    If the item became due after the run's slot, the slot moves forward to that time.
+    """
     delivery = state.deliveries[run.delivery]
     state.deliveries[run.delivery] = replace(delivery, items=(item.id,))
     state.items[delivery.queue][item.id] = replace(item, token=run.delivery)

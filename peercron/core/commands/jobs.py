@@ -23,7 +23,8 @@ class PutJob(Command):
     paused: bool | None = None
     #: If it has a pause, that replaces `paused`.
     status: JobStatus | None = since(5, default=None)
-    #: True: a definition without an owner keeps that of the job, and one with another owner may change nothing else.
+    #: True: a definition without an owner keeps the job's present owner. A definition with another owner is refused if
+    #: it changes anything besides the owner.
     minds_owner: bool = since(6, default=False)
 
 
@@ -81,13 +82,15 @@ class ApplyJobs(Command):
     take_over: bool = since(6, default=False)
     #: Jobs are pruned only in these namespaces. None: in all.
     prune_namespaces: tuple[str, ...] | None = since(6, default=None)
-    #: Pairs of (key in `definitions`, `Job.parameters`). Others keep theirs, unless their function or owner changes.
+    #: Pairs of (key in `definitions`, `Job.parameters`). A job that is not listed keeps its parameters, unless its
+    #: function or its owner changes.
     parameters: tuple[tuple[str, tuple[str, ...]], ...] = since(7, default=())
     #: Pairs of (owner, `Job.linked_owners` for its jobs in `prune_namespaces`).
     linked_owners: tuple[tuple[str, tuple[str, ...]], ...] = since(7, default=())
     #: Pairs of (job key, an owner to add to `Job.released_by`).
     released: tuple[tuple[str, str], ...] = since(7, default=())
-    #: Pairs of (key in `definitions`, `Job.default_per_node`). Others keep theirs, unless an edit ends it.
+    #: Pairs of (key in `definitions`, `Job.default_per_node`). A job that is not listed keeps its value, unless the
+    #: edit makes the value outdated; see `apply.part_limits`.
     defaults_per_node: tuple[tuple[str, int], ...] = since(7, default=())
 
 

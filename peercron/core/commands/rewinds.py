@@ -9,8 +9,8 @@ from peercron.core.commands.declaration import Command, command
 class RewindTime(Command):
     """Take the cluster's time back; see `model.rewinds`.
 
-    Refused (conflict) unless the time is `from_ms`. A time that is ahead stands still. So the command has no effect if
-    it comes twice, or if the leader's clock is not behind.
+    Refused (conflict) unless the cluster's time is `from_ms`. That time stands still while it is ahead of the leader's
+    clock. So the command has no effect if it comes twice, or if the leader's clock is not behind.
     """
 
     from_ms: int

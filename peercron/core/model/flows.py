@@ -46,7 +46,7 @@ class Flow:
     results_length: int = 0
     #: The default params with which the first job has run. A later step gets those for which it has no default.
     defaults: Params = since(6, default=())
-    #: Pairs of a job's uid and the names in `params` that its function took at the beginning, separated by spaces.
+    #: Pairs of (job uid, names separated by spaces): the `params` that the job's function accepted when the flow began.
     takers: tuple[tuple[str, str], ...] = since(7, default=())
 
 

@@ -238,7 +238,8 @@ class Job:
     former_targets: tuple[str, ...] = since(5, default=())
     #: When `pause_end_ms` was set; see `model.rewinds`. It outlasts a pause that ends by itself, but not a `resume`.
     pause_set_ms: int = since(6, default=0)
-    #: It lasts as `pause_set_ms` does. None: an import, an application or an earlier release has paused the job.
+    #: Whether a file or a user has paused the job. Like `pause_set_ms`, it outlasts a pause that ends by itself. None:
+    #: an import, an application or an earlier release has paused the job.
     pause_source: PauseSource | None = since(6, default=None)
     #: When the job last returned after a deletion. Undecided slots up to then get no run. 0: never.
     returned_ms: int = since(6, default=0)
@@ -248,7 +249,8 @@ class Job:
     signature_names: tuple[str, ...] = since(6, default=())
     #: The parameters of its function, as its import has declared them; see `queries.flows.taken_params`.
     parameters: tuple[str, ...] = since(7, default=())
-    #: Other owners whose files may have had the job. `apply` names it to them if they lack it.
+    #: Other owners whose files may have had the job. If one of them applies files without the job, `apply` shows a
+    #: note.
     linked_owners: tuple[str, ...] = since(7, default=())
     #: Former owners whose files were since applied without the job; see `queries.jobs.former_owners`.
     released_by: tuple[str, ...] = since(7, default=())

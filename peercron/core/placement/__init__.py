@@ -65,13 +65,16 @@ def choose(state: ClusterState, job: Job, run: Run) -> Choice:
 
 
 def _node_with_filled_disk(state: ClusterState, job: Job, run: Run) -> Member | None:
-    """Return the node that the run must not leave. Its removal frees the run, and so does an edit that excludes it."""
+    """Return the node to which the run is pinned because it has filled that node's disk, or None.
+
+    The pin ends when the node is removed, or when an edit of the job excludes the node.
+    """
     node = find_node(state, run.stays_on) if run.stays_on else None
     return node if node is not None and is_candidate(state, job.definition, node) else None
 
 
 def wait_for_filled_disk(state: ClusterState, job: Job, run: Run) -> str:
-    """Return why the node that the run must not leave cannot take it now, or "" if it can, or the run may leave."""
+    """Return why the node to which the run is pinned cannot take it now. Empty: the node can, or there is no pin."""
     return _why_not_back(state, _job_for_placement(state, job, run) if run.definition is not None else job, run)
 
 

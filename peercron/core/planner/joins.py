@@ -67,7 +67,8 @@ class JoinSlots:
         for join_slot in join_slots:
             for end in join_slot.ends:
                 self._decided.setdefault((end.job_key, end.slot_ms), []).append(join_slot.slot_ms)
-        #: Slot of the rarest schedule -> the join slots that stand for it. They differ only after a schedule edit.
+        #: Slot of the rarest schedule -> the known join slots that map to it. A join slot differs from its key only
+        #: after an edit of the schedule.
         self._known: dict[int, list[int]] = {}
         begun = [end for end in self._waiting if end.job_key in self._leading and not end.unscheduled]
         slots = [end.slot_ms for end in begun if (end.job_key, end.slot_ms) not in self._decided]

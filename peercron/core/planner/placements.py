@@ -38,7 +38,10 @@ class Placements:
         return self._in_order_of_pools(commands) if self._state.pool_ranks else commands
 
     def _in_order_of_pools(self, commands: list[PlaceRun]) -> list[PlaceRun]:
-        """Sort the commands of each pool among themselves. One that comes too early would start another run."""
+        """Sort the commands for the runs of each pool by rank. All other commands keep their positions.
+
+        A PlaceRun that is out of order would start a run with a smaller rank instead of its own run.
+        """
         state, ordered = self._state, list(commands)
         of_pools: dict[str, list[tuple[Rank, int]]] = {}
         for position, command in enumerate(commands):

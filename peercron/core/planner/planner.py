@@ -226,9 +226,10 @@ class Planner:
         return [*reviews, *ends, *grants, *takes, *pairs, *deletions, *places, *fires, *absent, *restores]
 
     def plan_after(self, command: PutItem | AttemptFinished, now_ms: int) -> TakeItem | None:
-        """Return a command to propose right behind one that is not applied yet, so that both share a log entry.
+        """Return a TakeItem to propose right after `command`, which is not applied yet, so that both share a log entry.
 
-        It passes nothing that `plan` has to propose. Give its result to `settle`.
+        Returns None if `plan` has commands due, so that the TakeItem does not overtake them. Pass the result of the
+        TakeItem to `settle`.
         """
         return self._queues.take_after(command, lambda: self._room() > 0 and not self._is_due(now_ms))
 
@@ -597,9 +598,10 @@ def _runs_to_examine(state: ClusterState) -> deque[str]:
 
 
 def waits_for_application(definition: Definition, level: int) -> bool:
-    """Return whether the job needs an attached process, and a run that waits for one would displace its latest slot.
+    """Return whether the planner must hold the job's slots back while its application has no attached process.
 
-    A run for the first such slot would wait for a process, and make the later slots skip. But the latest one must run.
+    Otherwise the run of the first slot would wait for a process, and the overlap policy would skip the later slots. But
+    the job's misfire policy says that the latest slot must run.
     """
     misfire = definition.misfire
     return (

@@ -23,7 +23,7 @@ class PoolPlanner:
         state.changed_pools = dict.fromkeys(state.pool_rates)
         #: Pools by the time at which their rate has more room. It is compared with the time of the state.
         self._openings = TimerQueue()
-        #: Those of them in whose queue a run waits for that time. It is compared with the leader's clock.
+        #: The pools of `_openings` in whose queue a run waits for the rate. These timers use the leader's clock.
         self._due = TimerQueue()
         #: Id of a run that a timer has placed -> its pool.
         self._placed: dict[str, str] = {}

@@ -18,7 +18,7 @@ class Leftovers:
     """The things of one namespace. Names are sorted."""
 
     jobs: list[Job]
-    #: Digest -> the token without its rights there. None: it has no others.
+    #: Digest -> the token as it is without its rights in this namespace. None: the token has no other rights.
     tokens: dict[bytes, Token | None]
     workers: list[Worker]
     secrets: list[str]
@@ -80,7 +80,7 @@ def live_runs_in(state: ClusterState, name: str) -> int:
 
 
 def purged_index(state: ClusterState, name: str) -> int:
-    """Return the index up to which the namespace was that of a team that was purged, or 0."""
+    """Return the log index of the namespace's last purge, or 0. Runs and events up to it belong to an earlier team."""
     ended = state.ended_namespaces.get(name)
     return ended.purged_index if ended is not None else 0
 

@@ -16,11 +16,13 @@ from peercron.core.model.workers import Worker
 from peercron.core.queries.nodes.member_names_and_sessions import node_of
 from peercron.core.schedule.slot_distance import slot_distance_ms
 
-#: The default from the grant on. Hosts stall more often than they die, and a repeated run does its first part twice.
+#: The default `lost_after`, which an attempt has as soon as it is granted. Waiting pays, because hosts stall more often
+#: than they die, and a new attempt would repeat the work done so far.
 DEFAULT_MS: Final = 30_000
-#: The wait must not cost a job many slots. So it is at most their distance, and 0 if they are closer than this.
+#: Waiting for an attempt must not cost a job many slots. So the default `lost_after` is at most the distance between
+#: two slots, and is 0 if the slots are closer than this.
 SLOT_DISTANCE_MS_MIN: Final = 5_000
-#: An attempt gets each of these values from that age on.
+#: An attempt that has been running for one of these durations asks for that duration as its `lost_after`.
 STEPS_MS: Final = (10_000, 30_000, 120_000, 300_000)
 #: For a run or a part that no other node can take, and that holds nothing for which other jobs wait.
 ONE_NODE_MS: Final = 24 * 3_600_000

@@ -61,7 +61,8 @@ def build_spec(
         **(results.variables() if results and isinstance(task, CommandTask | ClassTask) else {}),
     }
     if isinstance(task, HttpTask) and not task.sends_token:
-        del env["PEERCRON_TOKEN"]  # here, so that a worker of any release has none to send
+        # Remove the token on the member, because a worker of an older release would send it despite `sends_token`.
+        del env["PEERCRON_TOKEN"]
     if isinstance(task, ClassTask):
         env |= _variables_for_arguments(state, run, definition)
     return AttemptSpec(

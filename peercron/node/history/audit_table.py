@@ -183,7 +183,8 @@ def read_page(
     order = "idx DESC, n DESC" if newest_first else "idx, n"
     span, (selected, values) = "(idx, n) > (?, ?) AND (idx, n) <= (?, ?)", _condition(selection)
     whole = after, through
-    # First limit the rows to look at, and then the selected ones. A page has all entries of its last position.
+    # Narrow the range twice: first to AUDIT_SCAN_MAX rows to scan, then to AUDIT_PAGE_MAX rows that match the filter.
+    # Entries with the same position always stay on one page.
     for condition, given, most in (("1", [], AUDIT_SCAN_MAX), (selected, values, AUDIT_PAGE_MAX))[not values :]:
         query = f"SELECT idx, n FROM {WITH_DETAILS} WHERE {span} AND {condition} ORDER BY {order} LIMIT 1 OFFSET ?"  # noqa: S608
         if (end := connection.execute(query, (*after, *through, *given, most - 1)).fetchone()) is not None:
@@ -201,7 +202,7 @@ def _entry_of(*row: Any) -> AuditEntry:
 
 
 def position_before(position: Position) -> Position:
-    """Return the position after which this one is the first."""
+    """Return the position just before `position`. As the exclusive start of a range, it includes `position`."""
     index, n = position
     return (index, n - 1) if n > 1 else (index - 1, END_OF_COMMAND)
 

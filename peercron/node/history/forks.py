@@ -95,7 +95,7 @@ def incomplete_forks(held: Sequence[Fork], lacks_ms: Callable[[Fork], int]) -> l
 
 
 def with_gaps(connection: sqlite3.Connection, fork: Fork) -> Fork:
-    """Return the fork of this file with the ends of the gaps in it."""
+    """Return the fork with `lacks_runs_ms` and `lacks_entries_ms` set to the ends of this file's last gaps in it."""
     query = """SELECT (SELECT MAX(through_ms) FROM gaps WHERE through_ms > :from_ms),
       (SELECT MAX(until_ms) FROM audit_gaps WHERE last >= :first_index)"""
     runs_ms, entries_ms = connection.execute(query, fork._asdict()).fetchone()
@@ -115,6 +115,6 @@ def old_author(connection: sqlite3.Connection) -> Author | None:
 
 
 def set_old_author(connection: sqlite3.Connection, old: Author | None) -> None:
-    """Store the answer of `old_author`. Call this in a transaction."""
+    """Store the member that `old_author` returns from now on. None clears it. Call this in a transaction."""
     connection.execute("DELETE FROM about WHERE key IN (?, ?)", _OLD_KEYS)
     connection.executemany("INSERT INTO about VALUES (?, ?)", zip(_OLD_KEYS, old or (), strict=False))

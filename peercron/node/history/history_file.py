@@ -363,9 +363,11 @@ class HistoryFile:
         `skipped_ms`: the node has not applied that log up to this instant. `key_of` returns the key that the job with
         a uid has there, or None. With another key, the copies of its runs would count twice.
         """
-        # Other members may have a gap that ends at `from_ms`. They can fill it only if this one begins later.
+        # Other members may have a gap that ends at `from_ms`. They can fill their gap from this file only if this
+        # file's own gap begins later.
         through_ms = min(self.through_ms, fork.from_ms and fork.from_ms + 1)
-        # A file that has followed the old cluster beyond that time lacks no earlier entry, also of skipped indexes.
+        # If the file has followed the old cluster past `from_ms`, it has all audit entries from before the fork. That
+        # holds even if `audit_through` is lower than the fork's first index.
         has_outlasted = self.audit_through and self.through_ms > fork.from_ms
         audit_through = fork.first_index - 1 if has_outlasted else min(self.audit_through, fork.first_index - 1)
         with self._transaction() as connection:

@@ -166,7 +166,8 @@ class _Joiner:
         settings = self._settings
         name = settings.name if settings.name_given else ""
         own = {"id": self._identity.member, "name": name, "address": settings.self_address, "role": settings.role}
-        # The node asks for a removal only after a conflict. So it learns from any release whether it replaces a member.
+        # The node asks for the removal of the old member only after the cluster has refused it with a conflict. Members
+        # of every release send that refusal, so the node always learns whether it replaces a member.
         more = {"rejoin": self._old.was_member, "drained": self._old.drained} if settings.rejoin else {}
         return {"type": "admit", **own, "cluster": settings.cluster, **more}
 

@@ -164,7 +164,10 @@ class SliceRunner:
             self._follow_rewind(self._clock.wall_ms())
 
     def _follow_rewind(self, now_ms: int) -> None:
-        """Go back in each job whose slots of the false future are all reported. Its plan then lists those that ran."""
+        """After a rewind, take back the latest slot of each job, once the job's slots in the future are all reported.
+
+        The job's plan then lists the slots that have already run, so they do not run again.
+        """
         limit_ms, through = now_ms + TIME_AHEAD_MS_MAX, self._machine.state.slices_through
         self._started_ms = min(self._started_ms, now_ms)
         self._last_problem = min(self._last_problem[0], now_ms), self._last_problem[1]

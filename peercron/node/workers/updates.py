@@ -159,7 +159,8 @@ class Updates:
             spec = replace(spec, params=tuple([pair for pair in spec.params if pair[0] not in inherited]))
         env = {**spec.env, "PEERCRON_ADDR": ",".join(self.voters or (self._url,))}
         upload = not is_one_of_many(state.runs[run_id])
-        job = state.jobs.get(rows.run.job_uid)  # the run may be older than an edit, and the limits hit all outputs
+        # Use the job's current `keep`, not the run's: the worker applies these limits to all outputs of the job.
+        job = state.jobs.get(rows.run.job_uid)
         keep = (rows.definition if job is None else job.definition).keep
         return Spec(
             replace(spec, env=env),

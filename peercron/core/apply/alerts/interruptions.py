@@ -33,7 +33,8 @@ def note_next_attempt(state: ClusterState, run: Run) -> None:
     wellness = state.wellness.get(lost.member, Wellness(node.opened_ms))
     before, counted = wellness.interruptions, Interruptions(1, now_ms, now_ms, run.parent or run.id, lost.reason)
     if before is not None and before.is_recent(now_ms):
-        # A dead host loses each attempt after its own `lost_after`. But it got all of them before the first loss.
+        # A dead host loses its attempts at different times, each after its own `lost_after`. They count as one
+        # interruption, because all of them were assigned before the first loss.
         if lost.assigned_ms < before.last_ms or now_ms - before.last_ms < SAME_INTERRUPTION_MS:
             return
         counted = replace(counted, count=before.count + 1, since_ms=before.since_ms)

@@ -106,7 +106,8 @@ def _reason_of(run: Run) -> str:
 
 
 def _note_run(state: ClusterState, job: Job, run: Run, entry: LedgerEntry) -> None:
-    if is_of_false_future(state, run.slot_ms):  # otherwise no success would be newer, and close its problem
+    # After a rewind, the slot may lie in the future. No later success would then be new enough to close its problem.
+    if is_of_false_future(state, run.slot_ms):
         run = replace(run, slot_ms=min(run.created_ms, state.now_ms))
     expect = job.definition.expect
     is_plain = not (run.manual or run.flow or expect.start_ms or expect.end_ms or job.uid in state.streaks)

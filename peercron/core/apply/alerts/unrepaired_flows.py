@@ -23,7 +23,10 @@ _OF_FLOWS: Final = (ProblemKind.FAILED, ProblemKind.FLOW, ProblemKind.UNFINISHED
 
 
 def without_unrepaired(state: ClusterState, over: Sequence[OpenAlert]) -> list[OpenAlert]:
-    """Return those of these problems that may end. Each of the others now names a flow that is still unrepaired."""
+    """Return the problems in `over` that may be closed, because no unrepaired flow keeps them open.
+
+    Each problem that stays open is updated to name a flow that is still unrepaired.
+    """
     if not state.unrepaired_flows:
         return list(over)
     return [problem for problem in over if problem.kind not in _OF_FLOWS or not _goes_on(state, problem)]
@@ -74,7 +77,10 @@ def close_failures(state: ClusterState, run_ids: Sequence[str], why: str, *, is_
 
 
 def note_flow_count(state: ClusterState, job_uid: str) -> None:
-    """Open FLOW_LIMIT when a job reaches its limit, and close it below. After a drop, only a dismissal closes it."""
+    """Open FLOW_LIMIT when a job reaches its limit of unrepaired flows, and close it when the job is below the limit.
+
+    Once the limit has dropped a flow, the problem stays open until a user dismisses that flow.
+    """
     job, rows = state.jobs.get(job_uid), state.unrepaired_flows.get(job_uid, {})
     if job is None:
         return

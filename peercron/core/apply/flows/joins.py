@@ -213,7 +213,7 @@ def _store_ends(state: ClusterState, job: Job, ends: Sequence[UpstreamEnd]) -> N
 def _store_join_slot(state: ClusterState, job: Job, join_slot: JoinSlot) -> None:
     """Store a join slot, and drop the oldest ones beyond the limits. A join slot stays while its flow is live.
 
-    One that a repair needs does not count for the number, and goes last for the bytes.
+    A join slot that a repair needs is exempt from the limit on the number. The limit on the bytes drops it last.
     """
     older = [each for each in state.nights.get(job.uid, ()) if each.slot_ms != join_slot.slot_ms]
     live = {state.flows[flow_id].slot_ms for flow_id in state.live_flows.get(job.uid, ())}
@@ -283,7 +283,10 @@ def _repair_of_join_slot(
 
 
 def _follows_at_once(state: ClusterState, job: Job, events: Counter[str]) -> bool:
-    """Return whether this command has just run the join for another join slot. `overlap` would lose one of the two."""
+    """Return whether the join's new run must queue behind a run that this command has created for another join slot.
+
+    Otherwise the job's `overlap` policy could skip or cancel one of the two runs.
+    """
     newest_id = ledger.run_id_of_event(job.uid, state.index, events[job.uid])
     return bool(events[job.uid]) and newest_id in state.runs and job.definition.overlap is not Overlap.ALLOW
 

@@ -154,14 +154,17 @@ def _with_flow(state: ClusterState, ended: tuple[bytes, ...], flow: Flow, steps:
 
 
 def replace_ended_flow(state: ClusterState, new: KnownFlow) -> None:
-    """Change a flow where it is among the last ended ones of its job."""
+    """Replace the stored copy of a flow in `state.ended_flows`. Does nothing if the flow is not kept there."""
     if kept := state.ended_flows.get(new.flow.job_uid):
         changed = [pack_flow(*new) if is_packed_flow(new.flow.id, each) else each for each in kept]
         state.ended_flows[new.flow.job_uid] = tuple(changed)
 
 
 def withdraw_flow(state: ClusterState, run: Run) -> bool:
-    """Forget the flow that a run has begun, because the next run of its call begins another. Returns whether it has."""
+    """Forget the flow that the run of a call has begun, because the call's next run begins a new flow.
+
+    Returns whether the flow was forgotten. A repair, and a flow with other live runs, are kept.
+    """
     flow = state.flows.get(run.id)
     if flow is None or flow.live > 1 or flow.id in state.repair_flows:
         return False

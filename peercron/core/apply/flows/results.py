@@ -24,7 +24,11 @@ def has_room_for_result(state: ClusterState, flow_id: str, job_key: str, result:
 
 
 def fits_into(known: KnownFlow, job_key: str, result: str) -> bool:
-    """Return whether a flow has room for a result. An object counts only the objects, as before other values came."""
+    """Return whether a step's result fits into the flow's RESULTS_PER_FLOW_BYTES_MAX.
+
+    For a JSON object, only the flow's other objects count. So an object has the same room as before steps could leave
+    other JSON values.
+    """
     step = known.steps.get(job_key)
     excess = known.flow.results_length - (len(step.result) if step is not None else 0) + len(result)
     excess -= RESULTS_PER_FLOW_BYTES_MAX

@@ -173,7 +173,10 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
 
 
 def adopt_flows(state: ClusterState) -> None:
-    """Keep the unrepaired ones among the last flows without a schedule. Call this when the level is raised."""
+    """Record as unrepaired the ended flows that no schedule has begun and that have left work undone.
+
+    Call this when the cluster reaches `rules.UNREPAIRED_FLOWS`.
+    """
     for uid, ended in tuple(state.ended_flows.items()):
         if any(mark in each for each in ended for mark in _UNWELL):
             for flow, steps in [with_current_keys(state, unpack_flow(each)) for each in ended]:
@@ -182,7 +185,10 @@ def adopt_flows(state: ClusterState) -> None:
 
 
 def _same_requests(state: ClusterState, flow: Flow) -> list[str]:
-    """Return the work of the ended flows that requests with the params of this flow have begun."""
+    """Return the keys of the job's other ended, unrepaired flows that have the same params as this flow.
+
+    Returns no keys unless a user has started this flow by hand, with params.
+    """
     if not (flow.params and is_by_hand(flow.id)):
         return []
     rows, params = state.unrepaired_flows.get(flow.job_uid, {}), sorted(flow.params)
@@ -205,7 +211,10 @@ def _keep_limits(state: ClusterState, job_uid: str) -> None:
 
 
 def _is_over_count(rows: Mapping[str, UnrepairedFlow]) -> bool:
-    """A live flow counts only after a failure that no queue repeats."""
+    """Return whether a job has more than UNREPAIRED_FLOWS_PER_JOB_MAX unrepaired flows.
+
+    A live flow counts only if one of its steps has failed, and no queue will repeat that work.
+    """
     most = UNREPAIRED_FLOWS_PER_JOB_MAX
     return len(rows) > most and sum(bool(row.packed or row.is_wrong) for row in rows.values()) > most
 
@@ -244,7 +253,7 @@ def release(state: ClusterState, work: str) -> None:
 
 
 def release_flow(state: ClusterState, flow: Flow) -> None:
-    """Forget the row of a live flow that is dropped as if it had never begun, unless the row is older."""
+    """Forget the unrepaired work of a live flow that is being dropped, unless another flow of its slot has the row."""
     job = first_job_of(state, flow.job_uid)
     row = _row(state, work := work_of(job, flow)) if job is not None and state.unrepaired_flows else None
     if row is not None and row.flow_id == flow.id:

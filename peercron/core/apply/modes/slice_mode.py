@@ -100,7 +100,10 @@ def record_slices(state: ClusterState, command: RecordSlices) -> Verdict:
 
 
 def _note_early_slots(state: ClusterState, uid: str, entries: list[SliceEntry]) -> list[SliceEntry]:
-    """Remember the runs in a report from before a rewind. Returns its entries without those that come due again."""
+    """Record in `Cursor.ran_early` the slots that a node ran before a rewind, and reports only now.
+
+    Returns the entries to store. Future slots that got no run are left out, because they will come due again.
+    """
     kept = [
         each for each in entries if each.outcome not in NO_RUN_STATES or not is_of_false_future(state, each.slot_ms)
     ]

@@ -59,7 +59,7 @@ def rewind_deleted_jobs(state: ClusterState, rewind: Rewind) -> None:
 
 
 def _with_displaced(state: ClusterState, job: Job, entries: list[bytes]) -> list[bytes]:
-    """Return the entries, with those that missed slots have pushed out of the ledger although their runs are kept."""
+    """Return the ledger entries, plus rebuilt entries for the kept runs that missed slots have pushed out."""
     known = {id_of_packed(job.uid, each) for each in entries}
     displaced = [each for each in state.ended_runs.get(job.uid, ()) if id_of_packed(job.uid, each) not in known]
     runs = [unpack_run(job.uid, job.key, each) for each in displaced]

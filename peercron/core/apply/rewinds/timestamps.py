@@ -1,4 +1,4 @@
-"""A rewind gives its own time to all timestamps of the false future. So they keep their order, and none is ahead."""
+"""Caps the state's timestamps at the time to which a rewind goes back. So none is in the future or out of order."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
 
 
 def rewind_timestamps(state: ClusterState, to_ms: int) -> None:
-    """Replace all timestamps after `to_ms` by it, also the time of the state."""
+    """Set each timestamp that is later than `to_ms` to `to_ms`, including `state.now_ms`."""
     for name in TIMESTAMPS[ClusterState]:
         setattr(state, name, _capped(getattr(state, name), to_ms))
     for uid, entries in state.ledger.items():

@@ -90,7 +90,10 @@ def emit_event(state: ClusterState, command: EmitEvent) -> Verdict:
 
 
 def _is_of_other_team(state: ClusterState, job: Job, namespace: str) -> bool:
-    """Return whether the job's params must not refuse an event of this namespace. Listening needs only `read`."""
+    """Return whether the job listens to an event of another namespace, and one of the two namespaces is a team's.
+
+    Listening needs only the scope `read`. So params that this job refuses must not make the sender's event fail.
+    """
     own = job.definition.namespace
     return own != namespace and (own in state.namespaces or namespace in state.namespaces)
 

@@ -28,7 +28,8 @@ def run_on_file(
     seen = state.seen_files.get(job.uid, ())
     known = next((each for each in reversed(seen) if is_same_file(each.identity, identity)), None)
     if known is not None and observer not in known.observers:
-        # Once the server of a shared file is known, a clone of that server no longer passes for it.
+        # Remember the disk of the file server once it reports the file. A clone of the server has another disk, so the
+        # clone's copy then counts as a different file.
         merged = FileIdentity(known.identity.fingerprints, known.identity.disk or identity.disk)
         row = SeenFile(merged, (*known.observers, observer)[:FILE_OBSERVERS_MAX])
     elif _run(state, job, observer, path, has_appeared=has_appeared):

@@ -1,6 +1,7 @@
-"""After a recovery or a restore, a member of the old cluster may run young attempts that this cluster does not know.
+"""After a recovery or a restore, members of the old cluster may still run attempts that this cluster does not know.
 
-They outlive their cluster by their first `lost_after`. So the runs that could meet one of them wait for that time.
+These attempts were granted so recently that they have only their first `lost_after`, and outlive the old cluster by
+that time. So a run that could overlap with one of them waits for that time.
 """
 
 from __future__ import annotations

@@ -107,9 +107,10 @@ def end_of_step(state: ClusterState, flow: Flow, steps: dict[str, Step], key: st
 
 
 def replaced_list(state: ClusterState, key: str, join: Run | None) -> tuple[str, str] | None:
-    """If the job `key` was repeated after a join took its list, return the run and the result that its parts are of.
+    """Return the id and the result of the run that gave a join its `for_each` list, if the job `key` ran again since.
 
-    The result is LIST_NOT_KEPT if that run is no longer kept. None: the join's slot still has that result.
+    The result is LIST_NOT_KEPT if that run is no longer kept. Returns None if the list is not from the job `key`, or if
+    the join slot still has that run's result.
     """
     if join is None or not join.list_source or join.list_source[0].partition("/")[0] != state.job_uids.get(key):
         return None
@@ -162,7 +163,10 @@ def outcomes_by_slot(state: ClusterState, key: str) -> Mapping[int, LedgerEntry]
 
 
 def is_same_end(state: ClusterState, known: UpstreamEnd, end: UpstreamEnd) -> bool:
-    """Return whether an end tells a join nothing new. A slot that it knows as missed may have a merged success."""
+    """Return whether the end of an upstream run tells a join nothing new.
+
+    A success of the same run is new if the join knows another outcome, because a merged history can correct an outcome.
+    """
     is_better = end.state is RunState.SUCCEEDED and known.state is not RunState.SUCCEEDED
     return known.run_id == end.run_id and not (is_better and state.level in rules.MERGED_JOIN_ENDS)
 

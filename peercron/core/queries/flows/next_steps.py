@@ -129,10 +129,10 @@ def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> li
 def without_successes(
     state: ClusterState, known: KnownFlow, again: list[str], start: str = "", merged: Collection[str] = ()
 ) -> list[str]:
-    """Return those of `steps_to_retry` that can get an attempt. A success stays, unless the retry starts from one.
+    """Return the steps in `again`, the result of `steps_to_retry`, that can get an attempt.
 
-    The success may belong to another flow of the slot, such as that of a backfill.
-
+    A step that has succeeded is left out, unless the retry starts from a successful step. The success may belong to
+    another flow of the slot, such as the flow of a backfill.
     `merged`: keys of further steps, whose success only the history has.
     """
     done = {key for key, step in known.steps.items() if step.state is RunState.SUCCEEDED}

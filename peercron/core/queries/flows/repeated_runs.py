@@ -1,4 +1,4 @@
-"""Finds the run that `run retry --alone` repeats. Only that one knows its flow."""
+"""Finds the original run that `run retry --alone` repeats. The new run has no flow, so only the original names it."""
 
 from __future__ import annotations
 

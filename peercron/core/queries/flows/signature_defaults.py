@@ -37,7 +37,10 @@ def stored_secrets(state: ClusterState, first: Job, defaults: Params) -> Params:
 
 
 def defaults_for_old_step(state: ClusterState, first: Job, run_id: str) -> Params:
-    """Return the defaults for the retry of a step whose run and flow are gone: none, if a call may have begun it."""
+    """Return the defaults that a retried step inherits from the job `first`, if the step's run and flow are gone.
+
+    Returns no defaults if a call may have begun the flow, because a call passes on none.
+    """
     defaults = merged(signature_defaults(state, first, None), first.definition.params)
     if not defaults or not _takes_calls(first) or (step := find_entry(state, run_id)) is None:
         return defaults

@@ -222,7 +222,7 @@ def _is_past_join(state: ClusterState, run: Run, flow: Flow | None) -> bool:
 
 
 def _is_repeated(state: ClusterState, run: Run, steps: dict[str, Step], key: str) -> bool:
-    """Return whether a retry has taken the place of the outcome of the step `key` after which this run was created."""
+    """Return whether the upstream step `key` was retried after this run was created, so its outcome was replaced."""
     if key not in steps:
         return run.flow in state.repair_flows
     is_replaced = run.flow in state.repair_flows and run.job_key in steps and steps[run.job_key].run_id != run.id
@@ -341,7 +341,10 @@ def _steps_before_repeated(state: ClusterState, job: Job, run: Run | None) -> di
 
 
 def _leaves_results(state: ClusterState, key: str) -> bool:
-    """Return whether the job's last run has left an object. A step that expects none must not hear of other values."""
+    """Return whether the job's last run has left a JSON object as its result, or had `for_each`.
+
+    Other JSON values do not count, so that a later step which expects no result is not told that one is missing.
+    """
     last = last_ended_run(state, state.job_uids.get(key, ""))
     if last is None or last.elements is not None:
         return last is not None

@@ -21,7 +21,7 @@ from peercron.core.queries.queues.item_runs import queue_of_ended_run
 from peercron.core.reasons import first_code
 
 _FAILURES: Final = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})
-#: Codes of the reasons that stop a step, although nobody has given up its flow.
+#: Reason codes of steps that a pause, a deletion or an edit has stopped. The work of their flow is still wanted.
 _PASSING: Final = frozenset({"job_paused", "cluster_paused", "job_deleted", "flow_edited"})
 
 

@@ -19,7 +19,10 @@ _APSCHEDULER: Final = "apscheduler"
 
 
 def can_return(definition: Definition, *, is_applied: bool) -> bool:
-    """Return whether a job of this kind returns. Without an owner, only a file tells that it is the same job."""
+    """Return whether storing this definition may bring back a deleted job of the same name.
+
+    A definition without an owner may do so only if `is_applied`: otherwise nothing shows that it is the same job.
+    """
     if isinstance(definition.task, ApplicationTask) or definition.owner == _APSCHEDULER or is_one_off(definition):
         return False
     return is_applied or bool(definition.owner)

@@ -14,7 +14,10 @@ def present_pause(job: Job) -> Pause | None:
 
 
 def is_paused_by_hand(job: Job, now_ms: int) -> bool:
-    """Return whether a pause by hand lasts. One of an earlier release counts if it has an author, a note or an end."""
+    """Return whether a user has paused the job by hand, and the pause has not ended.
+
+    Earlier releases stored no `pause_source`. Their pause counts as by hand if it has an author, a note or an end.
+    """
     if not job.paused or 0 < job.pause_end_ms < now_ms or job.paused_by == PAUSED_BY:
         return False
     if job.pause_source is None:
@@ -23,7 +26,10 @@ def is_paused_by_hand(job: Job, now_ms: int) -> bool:
 
 
 def is_exported_as_paused_by_hand(job: Job) -> bool:
-    """Return whether the job has a pause from neither a file nor its application. No missing key may end it."""
+    """Return whether the job is paused, and neither a file nor its application has paused it.
+
+    An export marks this pause as set by hand, so that applying a file without the pause does not resume the job.
+    """
     return job.paused and job.pause_source is not PauseSource.FILE and job.paused_by != PAUSED_BY
 
 

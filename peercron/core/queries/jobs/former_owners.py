@@ -31,7 +31,7 @@ def owned_since(state: ClusterState, job: Job) -> int:
 
 
 def has_come_back(state: ClusterState, job: Job) -> bool:
-    """Return whether the job's owner has had it before, and another one in between."""
+    """Return whether the job has passed from its present owner to another owner, and back again."""
     *earlier, owner = owners_in_turn(state, job)
     return owner in earlier
 

@@ -19,12 +19,12 @@ from peercron.core.row_copies import replace
 
 
 def pruned_owners(command: ApplyJobs) -> set[str]:
-    """Return the owners whose other jobs the command deletes. It has all their files, so it speaks for them."""
+    """Return the owners whose jobs the command prunes. The command has all job files of these owners."""
     return set() if command.prune_owner is None else {command.prune_owner, *command.more_prune_owners}
 
 
 def pruning(command: ApplyJobs) -> Callable[[Job], bool]:
-    """Return a test of whether the command deletes a job that it does not have."""
+    """Return a predicate: whether the command deletes an existing job if that job is missing from its definitions."""
     owners = pruned_owners(command)
     if command.prune_namespaces is None:
         return lambda job: job.definition.owner in owners
@@ -33,9 +33,10 @@ def pruning(command: ApplyJobs) -> Callable[[Job], bool]:
 
 
 def absent_teams(state: ClusterState, command: ApplyJobs) -> set[str]:
-    """Return the teams in which the file has no job, so that it is probably not theirs.
+    """Return the team namespaces in which the file defines no job. The file is probably not from these teams.
 
-    Two teams can choose one owner, and never see that. A sender with only one namespace can mean no other team.
+    Two teams can use the same owner name without knowing it. Returns no teams if the command prunes only one namespace,
+    because the sender then cannot mean another team.
     """
     if len(command.prune_namespaces or ()) == 1 or not state.namespaces:
         return set()
@@ -78,14 +79,18 @@ def owner_conflicts(state: ClusterState, command: ApplyJobs) -> Iterator[str]:
 
 
 def _claimed_resources(command: ApplyJobs) -> list[Resource]:
-    """Return the resources that the file wants as its own. One without owner and jobs only edits, like `pool set`."""
+    """Return the resources whose ownership the file claims.
+
+    A file that has no owner, no jobs and no `take_over` claims none. It only edits resources, as `pool set` does.
+    """
     return [each for each in command.resources if each.owner or command.definitions or command.take_over]
 
 
 def new_resource_owners(state: ClusterState, command: ApplyJobs) -> dict[str, str]:
     """Return the next owner of each resource whose owner changes, by `resource_key`.
 
-    Several owners may declare a resource alike. It stays with the first, unless that hands over jobs too.
+    Several owners may declare a resource with the same settings. The first owner then keeps the resource, unless the
+    command takes it over, or also moves jobs from the first owner to the new owner.
     """
     differing = [each for each in _claimed_resources(command) if owner_of(state, each) != each.owner]
     if not differing:

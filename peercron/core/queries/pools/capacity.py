@@ -21,7 +21,8 @@ from peercron.core.queries.pools.queues import runs_ahead
 from peercron.core.queries.pools.rates import rate_use
 from peercron.core.reasons import coded
 
-#: Before the id of a member, these are the keys under which `count_all` has its attempts that have not started.
+#: Key prefixes in `count_all`. A prefix plus a member's id counts the member's attempts that have not started: _CALLS
+#: for repeatable calls, and _PROCESSES for all others.
 _PROCESSES, _CALLS = "\r", "\t"
 
 

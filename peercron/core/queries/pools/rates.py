@@ -38,7 +38,10 @@ def rate_use(state: ClusterState, name: str, now_ms: int) -> int:
 
 
 def rate_room_ms(state: ClusterState, name: str, ahead: int) -> int | None:
-    """Return from when the rate allows `ahead` starts and one more. None: other starts must be recorded first."""
+    """Return the instant from which the pool's rate allows `ahead + 1` further starts.
+
+    Returns None if that instant depends on starts that are not recorded yet.
+    """
     rate, numbers = state.pool_rates[name], start_numbers(state, name)
     may_stay = rate.count - len(state.pool_grants.get(name, ())) - ahead - 1
     if may_stay < 0:
@@ -47,7 +50,7 @@ def rate_room_ms(state: ClusterState, name: str, ahead: int) -> int | None:
 
 
 def next_start_ms(state: ClusterState, name: str, now_ms: int, ahead: int = 0) -> int:
-    """Return the earliest instant from `now_ms` on at which the rate lets a run start that has `ahead` before it."""
+    """Return the earliest instant, from `now_ms` on, at which the rate lets a run start behind `ahead` other runs."""
     rate = state.pool_rates.get(name)
     if rate is None:
         return now_ms

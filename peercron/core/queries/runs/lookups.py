@@ -223,7 +223,10 @@ def placed_runs(state: ClusterState, after: Place | None = None) -> Iterator[tup
 
 
 def places_of_job(state: ClusterState, job_uid: str, after: Place | None = None) -> list[Place]:
-    """Return places without a number for the kept runs of a job that are older than `after`, the newest first."""
+    """Return a pagination cursor for each kept run of a job that is older than `after`, the newest first.
+
+    The `number` of each cursor is OLDER, so `age_rank` gives their order.
+    """
     places = [Place(OLDER, run.created_ms, run.id) for run in live_runs(state, job_uid)]
     places += [
         Place(OLDER, created_ms_of(each), id_of_packed(job_uid, each)) for each in state.ended_runs.get(job_uid, ())
@@ -232,7 +235,10 @@ def places_of_job(state: ClusterState, job_uid: str, after: Place | None = None)
 
 
 def age_rank(place: Place) -> tuple[int, int, str, int, str]:
-    """Return the sort key of a place without a number. The lengths sort the numbers in ids by their values."""
+    """Return a key that sorts pagination cursors by creation time and run id, and ignores their `number`.
+
+    The key has the length of each part of the id, so that the numbers in ids sort numerically.
+    """
     uid, _, name = place.run_id.partition("/")
     return place.created_ms, len(uid), uid, len(name), name
 
@@ -241,7 +247,7 @@ def _older_runs(state: ClusterState, after: Place | None) -> list[str]:
     """Return the ids of the live runs that are older than the newest RECENT_RUNS_KEPT runs, newest first."""
     newer = frozenset(state.recent_runs.values())
     rows = [(run.created_ms, run.id) for run in state.runs.values() if not run.parent and run.id not in newer]
-    # If the cursor `after` points at one of these old runs, return only the runs that are even older.
+    # If the cursor `after` is already past the newest RECENT_RUNS_KEPT runs, return only runs created before it.
     if after is not None and after.number < state.run_count - RECENT_RUNS_KEPT:
         rows = [row for row in rows if row < (after.created_ms, after.run_id)]
     return [run_id for _, run_id in sorted(rows, reverse=True)]

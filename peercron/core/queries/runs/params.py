@@ -151,7 +151,8 @@ def params_of_step(state: ClusterState, flow: Flow, job: Job) -> RunParams:
 def _given_to_step(state: ClusterState, flow: Flow, job: Job) -> Params:
     """Return the flow's params, without those that are meant for other steps.
 
-    Such a param is one of the flow's first job that this job does not declare. A name that neither job has stays.
+    A param is left out if the flow's first job has it, and `job` does not declare it. A param that neither job knows is
+    passed on.
     """
     first, own = state.jobs.get(flow.job_uid), only_declared(job.definition, flow.params)
     if first is None or own == flow.params:
@@ -206,7 +207,7 @@ def kept_params(state: ClusterState, job: Job, run: Run | None, flow: Flow | Non
 
 
 def _with_old_defaults(state: ClusterState, job: Job, run: Run) -> Params:
-    """Return the params of an ended run, without the defaults of its time that the job no longer declares."""
+    """Return the params of an ended run, without those that were defaults when it ran and are no longer declared."""
     own = only_declared(job.definition, run.params)
     if own == run.params:
         return own

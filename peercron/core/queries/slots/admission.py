@@ -265,8 +265,8 @@ def next_run(state: ClusterState, job_uid: str) -> str:
 def unblocked_runs(state: ClusterState, job: Job) -> list[Run]:
     """Return the job's live runs that neither wait for flows nor have a `backfill_hold`.
 
-    While the flow of a slot waits, the repairs wait too, although their `at_once` may allow more flows. Only those go
-    on whose flow stays before the slot anyway.
+    While the flow of a scheduled slot waits, repairs wait too, although their `at_once` may allow more flows. A repair
+    goes on only if it is under way, or if its flow stays ahead of the waiting flow anyway.
     """
     live = live_runs(state, job.uid)
     if job.uid not in state.live_flows and not holds_backfills(state, job):

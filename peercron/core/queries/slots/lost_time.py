@@ -24,7 +24,10 @@ MAY_HAVE_STARTED: Final = coded("may_have_started")
 
 
 def is_of_lost_time(state: ClusterState, job: Job, run: Run) -> bool:
-    """Return whether a new run may have had a twin in the lost time. A repair that is asked for later has none."""
+    """Return whether a run for the same work as this new run may already have existed in the lost time.
+
+    Always False for a run by hand, and for a repair that was requested after the lost time.
+    """
     if run.manual:
         return False
     if run.flow in state.lost_flows:

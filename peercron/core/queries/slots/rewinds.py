@@ -38,12 +38,15 @@ class RewoundSlots(NamedTuple):
 
 
 def set_now_ms(state: ClusterState, *, is_named: bool = False) -> int:
-    """Return what a row stores beside a deadline that is set now; see `Rewind.deadline_ms`."""
+    """Return the `set_ms` to store with a deadline that is set now; see `Rewind.deadline_ms`.
+
+    `is_named`: a user has given the deadline as a date, so a rewind must not move it.
+    """
     return 0 if state.level not in rules.REWINDS else NAMED if is_named else state.now_ms
 
 
 def is_of_false_future(state: ClusterState, slot_ms: int) -> bool:
-    """Return whether a slot that was begun is ahead of the time, because a rewind has come in between."""
+    """Return whether a slot that has begun now lies in the future, because a rewind has taken the time back."""
     return state.rewind is not None and slot_ms > state.now_ms + TIME_AHEAD_MS_MAX
 
 
@@ -59,7 +62,10 @@ def has_no_run(packed: bytes) -> bool:
 
 
 def joined_spans(spans: Iterable[Span], after_ms: int) -> tuple[Span, ...]:
-    """Return the spans that end after an instant, in order and disjoint. Of too many, the latest become one."""
+    """Return the spans that end after `after_ms`, sorted, and with overlapping spans merged.
+
+    The result has at most EARLY_SPANS_MAX spans. Any further spans are merged into the last one.
+    """
     joined: list[Span] = []
     for first_ms, last_ms in sorted([span for span in spans if span[1] > after_ms]):
         if joined and (first_ms <= joined[-1][1] or len(joined) == EARLY_SPANS_MAX):
