@@ -76,7 +76,8 @@ def unfinished_slots(
     source = runs_around(connection, since_ms, until_ms, "outcome <> 0")
     rows = connection.execute(_ROWS.format(source), (since_ms, until_ms, json.dumps(keys), str(DISMISSED)))
     for job, key, uid, slot_ms, name, outcome, reason, flow in rows:
-        by_hand = is_by_hand(f"{uid}/{name}" if flow == OWN_FLOW else flow, slot_ms)
+        # A run has no flow if its job got the steps later.
+        by_hand = is_by_hand(f"{uid}/{name}" if flow in (OWN_FLOW, "") else flow, slot_ms)
         if outcome not in (_SKIPPED, _CANCELLED):
             failed.update(() if by_hand else (key,))
         elif (cause := cause_of(reason)) is not Cause.NOT_DUE:
