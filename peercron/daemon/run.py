@@ -168,7 +168,7 @@ async def run_until_stopped(
         outcome = await _with_address(settings, process)
         if isinstance(outcome, Settings):
             for warning in outcome.warnings:
-                if warning.code != OPEN_HTTP:  # `_warn_open_access` checks this later
+                if warning.code != OPEN_HTTP:  # `_log_start` checks this later
                     log.warning("settings", extra={"reason": warning.text})
         while isinstance(outcome, Settings):
             outcome = await _with_certificates(outcome, process)
@@ -311,7 +311,7 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
         listeners.run(),
         services.look(),
         _take_late_address(node, listeners),
-        _warn_open_access(api),
+        _log_start(node, api),
         _create_first_token(node, api),
         _apply_seed(api),
         api.import_jobs(),
@@ -463,12 +463,15 @@ async def _reload_modules(api: NodeApi, reloading: asyncio.Event) -> None:
         await api.reload_modules()
 
 
-async def _warn_open_access(api: NodeApi) -> None:
-    """Log a warning if clients on other machines need no token.
+async def _log_start(node: Node, api: NodeApi) -> None:
+    """Log whom the node waits for, and when it is ready. Then warn if clients on other machines need no token.
 
-    First waits until the node is ready, because only then does it know whether the cluster has tokens.
+    Only a ready node knows whether the cluster has tokens.
     """
+    if awaited := node.status.awaited_voters():
+        log.info("waiting_for_majority", extra={"reason": awaited})
     await _wait_ready(api)
+    log.info("node_ready", extra={"leader": api.leader()})
     if warning := api.open_access_warning:
         log.warning("open_access", extra={"reason": warning})
 

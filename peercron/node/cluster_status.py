@@ -195,6 +195,15 @@ class ClusterStatus:
         kernel = self._driver.replica.kernel
         return {peer: kernel.match_index(peer) > 0 for peer in self._driver.connected}
 
+    def awaited_voters(self) -> str:
+        """Return which voters this node waits for, by their addresses. Empty: it reaches a majority."""
+        voters = [seat for seat in self.seats if seat.role in VOTING]
+        connected = {self._driver.replica.me, *self._driver.connected}
+        missing, quorum = [seat.address for seat in voters if seat.id not in connected], len(voters) // 2 + 1
+        if not missing or len(voters) - len(missing) >= quorum:
+            return ""
+        return f"jobs need {quorum} of {counted(len(voters), 'voter')}; no answer yet from {', '.join(missing)}"
+
     def missing_voters(self) -> str:
         """Return the probable reason why this node knows no leader."""
         voters = [seat.id for seat in self.seats if seat.role in VOTING]

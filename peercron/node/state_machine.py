@@ -188,7 +188,9 @@ class StateMachine:
         level = self.state.level
         if level != before:
             self.has_new_level = before in rules.FOUNDED or self.state.index > FOUNDING_COMMANDS_MAX
-            log.info("level_raised", extra={"spoken": level, "release": feature_level.RELEASES.get(level)})
+            # Each new cluster raises its level. Only an upgrade is news to an operator.
+            severity = logging.INFO if self.state.index > FOUNDING_COMMANDS_MAX else logging.DEBUG
+            log.log(severity, "level_raised", extra={"spoken": level, "release": feature_level.RELEASES.get(level)})
 
     def _check_level(self, what: str, state: ClusterState) -> None:
         """Raise TooOld if this version does not know the feature level of the state.

@@ -7,6 +7,7 @@ import resource
 import signal
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,22 @@ def test_a_node_raises_only_its_own_file_limit_and_survives_sighup(tmp_path: Pat
             time.sleep(0.002)
         assert node.process is not None
         assert node.process.returncode == 0
+
+
+def test_the_first_lines_of_a_node_say_where_it_listens_whom_it_waits_for_and_when_it_is_ready(tmp_path: Path) -> None:
+    with closing(Cluster(tmp_path)) as cluster:
+        first, *others = cluster.nodes
+        first.spawn()
+        wait_for(lambda: "waiting_for_majority" in first.log_text(), "the node to wait")
+        started, waiting = first.log_text().splitlines()[:2]
+        assert f"{first.host}:{first.http_port}" in started
+        assert [f"{node.host}:{node.peer_port}" in waiting for node in cluster.nodes] == [False, True, True]
+        assert "node_ready" not in first.log_text()
+        for node in others:
+            node.spawn()
+        wait_for(lambda: all("node_ready" in node.log_text() for node in cluster.nodes), "all nodes")
+        logs = "".join(node.log_text() for node in cluster.nodes)
+        assert ("members_changing" in logs, "level_raised" in logs) == (False, False)
 
 
 def test_a_node_that_is_stopped_lets_a_short_run_end(tmp_path: Path) -> None:

@@ -161,7 +161,7 @@ class NamedFounders(QuietCluster):
 
 @pytest.mark.parametrize("members", [1, 3])
 def test_the_first_log_lines_of_founders_have_the_leaders_own_name(caplog: pytest.LogCaptureFixture, members) -> None:
-    with caplog.at_level("INFO"):
+    with caplog.at_level("DEBUG"):
         name = NamedFounders(members).leader.node_name
     assert [vars(each)["leader"] for each in caplog.records if each.msg == "leader_changed"] == [name] * members
     changes = [vars(each)["seats"] for each in caplog.records if each.msg == "members_changing"]

@@ -227,7 +227,13 @@ class MembershipChanges:
             raise Refused("not_ready", why)
         why = self._driver.change_members(seats)
         named = ", ".join(f"{self._name_of(s) if s in before.seats else s.name} {s.role}" for s in seats)
-        log.info("members_changing", extra={"seats": named, "waits_for": why or "its commit"})
+        # Each founder gives its seat its name. That changes no member, so it is no news to an operator.
+        only_names = _without_names(seats) == _without_names(before.seats)
+        log.log(
+            logging.DEBUG if only_names else logging.INFO,
+            "members_changing",
+            extra={"seats": named, "waits_for": why or "its commit"},
+        )
 
     async def _wait(self) -> None:
         try:
@@ -235,6 +241,10 @@ class MembershipChanges:
                 await self._reconfigured.wait()
         except TimeoutError:
             return
+
+
+def _without_names(seats: Seats) -> list[Seat]:
+    return [replace(seat, name="") for seat in seats]
 
 
 def _with_changed(now: Configuration, member: str, name: str, address: str, role: str) -> Seats | None:
