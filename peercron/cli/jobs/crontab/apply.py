@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 HOSTS_NAMED = 5
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
 #: The keys whose notes are the same for all jobs of an import.
-_ON_HOSTS = ("nodes:", "workers:")
+_OF_ALL_JOBS = ("nodes:", "workers:", "notify:")
 
 
 @dataclass(slots=True)
@@ -54,11 +54,11 @@ class Import:
 
         existing = all_jobs(self.options)
         owners = {row.get("owner", "") for row in existing}
+        present, own = {row["key"] for row in existing}, self.options.own_namespace
         self.crontabs = {
-            _lasting_owner(each, owner, owners): _in_namespace(each, self.options.own_namespace)
+            _lasting_owner(each, owner, owners): _with_older_names(_in_namespace(each, own), present)
             for owner, each in self.crontabs.items()
         }
-        present = {row["key"] for row in existing}
         adoptions = self._adopt(existing, prune=prune)
         if not adoptions:
             print_message(self.options, "Nothing to do.")
@@ -76,7 +76,7 @@ class Import:
         changes = planned["changes"] = [*planned["changes"], *copied]
         self._warn_of_users(jobs, node)
         self._print_changes(changes, jobs, taken_over)
-        _warn_of_missing_hosts(changes)
+        _warn_of_unknown_names(changes)
         print_notes(self.options, "note: ", notes := self._notes(planned))
         if dry_run:
             print_message(self.options, f"would change: {_count(changes)}")
@@ -200,7 +200,7 @@ class Import:
             f"{short_name(change['job'])}: {note}"
             for change in changes
             for note in change.get("notes", ())
-            if not note.startswith((*_ON_HOSTS, "user:"))
+            if not note.startswith((*_OF_ALL_JOBS, "user:"))
         ]
         return dict.fromkeys([*of_jobs, *answer.get("notes", ())])
 
@@ -249,6 +249,17 @@ def _in_namespace(crontab: CrontabFile, own: str) -> CrontabFile:
     return replace(crontab, report=replace(crontab.report, jobs=jobs))
 
 
+def _with_older_names(crontab: CrontabFile, present: Collection[str]) -> CrontabFile:
+    """Give each job the name from an older release's import, if the cluster has a job with that key."""
+    from peercron.cli.jobs.crontab.reimport import key_of
+
+    def named(job: dict[str, Any]) -> dict[str, Any]:
+        older = job | {"name": crontab.report.older_names.get(job["name"], job["name"])}
+        return older if key_of(older) in present and key_of(job) not in present else job
+
+    return replace(crontab, report=replace(crontab.report, jobs=tuple(map(named, crontab.report.jobs))))
+
+
 def _lasting_owner(crontab: CrontabFile, owner: str, owners: Collection[str]) -> str:
     """Return the owner for a crontab's jobs, given those of all jobs. A disabled file keeps that of its old path."""
     before = crontab.source.before_disabling
@@ -293,10 +304,10 @@ def _disabling_command(crontab: CrontabFile) -> str:
     )
 
 
-def _warn_of_missing_hosts(changes: Sequence[Change]) -> None:
-    """Warn on stderr if --node or --workers names what the cluster lacks. Without cron, the lines would run nowhere."""
+def _warn_of_unknown_names(changes: Sequence[Change]) -> None:
+    """Warn on stderr if --node, --workers or --notify names what the cluster lacks. No job would run, or alert."""
     for note in dict.fromkeys(note for change in changes for note in change.get("notes", ())):
-        if note.startswith(_ON_HOSTS):
+        if note.startswith(_OF_ALL_JOBS):
             print_line(f"warning: {note}", err=True)
 
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from peercron.cli.administration.completion import complete_channel
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.options import PATH, common, options_of, yes_option
 from peercron.cli.output import print_line, print_message, print_record, print_rows
@@ -25,7 +26,13 @@ def crontab() -> None:
 
     Accepts the crontabs of users (`crontab -l`) and of the system (/etc/crontab, /etc/cron.d). A folder stands for
     the files in it that cron would read.
-    """
+
+    \b
+    Example:
+      crontab -l > ann.crontab
+      peercron crontab check ann.crontab --user ann
+      peercron crontab import ann.crontab --user ann --notify ops --apply
+    """  # noqa: D301 - \b is a marker of click
 
 
 #: The words to print for the result of converting a crontab line. A result that is not listed is printed as it is.
@@ -36,15 +43,15 @@ _RESULT_TEXTS = {"differs": "imported with differences", "cannot": "not imported
 _BACKGROUND = 'processes that are still alive when their run ends are killed, unless background = "keep"'
 
 
-def _checked_groups(_context: click.Context, _option: click.Parameter, groups: tuple[str, ...]) -> tuple[str, ...]:
+def _checked_names(_context: click.Context, _option: click.Parameter, names: tuple[str, ...]) -> tuple[str, ...]:
     """Refuse a wrong name once, instead of for each line of the file."""
     from peercron.core.names import is_valid_name
 
-    for group in groups:
-        if not is_valid_name(group):
+    for name in names:
+        if not is_valid_name(name):
             form = "ASCII letters, digits, '.', '_' and '-'"
-            raise click.BadParameter(f"{group!r} must be {form}; repeat the option for more")
-    return groups
+            raise click.BadParameter(f"{name!r} must be {form}; repeat the option for more")
+    return names
 
 
 def _file_options(command: Command) -> Command:
@@ -88,8 +95,16 @@ def _file_options(command: Command) -> Command:
             "--workers",
             multiple=True,
             metavar="GROUP",
-            callback=_checked_groups,
+            callback=_checked_names,
             help="Run the jobs on the workers of this group. Repeatable.  [default: on the members]",
+        ),
+        click.option(
+            "--notify",
+            multiple=True,
+            metavar="CHANNEL",
+            callback=_checked_names,
+            shell_complete=complete_channel,
+            help="Tell this channel when a job fails. Repeatable.  [default: nobody]",
         ),
         click.option(
             "--on-all",
@@ -186,6 +201,8 @@ def import_(
             f"peercron: {counted(cannot, 'line')} cannot be converted; correct the file, or add --skip", err=True
         )
         return FAILED
+    if options.for_people and not about["notify"]:
+        _warn_that_nobody_hears([job for each in crontabs for job in each.report.jobs])
     by_owner = {owner or each.source.owner: each for each in crontabs}
     if apply_jobs or dry_run:
         title = files[0] if len(files) == 1 else counted(len(crontabs), "file")
@@ -207,12 +224,18 @@ def _read(files: Sequence[str], about: dict[str, Any]) -> list[CrontabFile]:
 
 
 def _print_document(crontabs: dict[str, CrontabFile], *, paused: bool) -> None:
-    """Print the jobs of crontabs, which are given by their owner. With several owners, each job names its own."""
+    """Print the jobs of crontabs, which are given by their owner. With several owners, each job names its own.
+
+    No node is asked for the jobs of earlier imports. With `moved_from`, such a job cannot get a twin under a new name.
+    """
     from peercron.formats.jobspec.jobs_toml import to_toml
 
     options, head = options_of(), {"owner": next(iter(crontabs))} if len(crontabs) == 1 else {}
     jobs = [
-        job | ({} if head else {"owner": owner}) | ({"paused": True} if paused else {})
+        job
+        | ({"moved_from": older} if (older := each.report.older_names.get(job["name"])) else {})
+        | ({} if head else {"owner": owner})
+        | ({"paused": True} if paused else {})
         for owner, each in crontabs.items()
         for job in each.report.jobs
     ]
@@ -233,6 +256,14 @@ def _print_notes_on_users(crontabs: Sequence[CrontabFile]) -> None:
     jobs = [job for each in crontabs for job in each.report.jobs]
     for note in notes_on_users(jobs, named_users(), of_this_host=all(each.is_of_this_host for each in crontabs)):
         print_line(f"warning: {note}", err=True)
+
+
+def _warn_that_nobody_hears(jobs: Sequence[dict[str, Any]]) -> None:
+    if jobs:
+        has_mail = any(job.get("mailto") for job in jobs)
+        who = "nobody is told when a job fails" + ", because MAILTO only mails its output" * has_mail
+        how = "create a channel with `peercron channel set ops mail ADDRESS`, and import with --notify ops"
+        print_line(f"warning: {who}; {how}", err=True)
 
 
 def _result_text(result: str) -> str:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from hashlib import blake2b
 from typing import Any
 
 from peercron.cli.jobs.crontab.entries import Entry, InvalidLine, Setting, empty_windows_lines, header_lines, read_lines
+from peercron.cli.jobs.crontab.job_names import plain_slug, slug
 from peercron.cli.jobs.crontab.schedules import read_schedule
 from peercron.cli.jobs.crontab.tasks import CommandText, command_of
 from peercron.core.model.triggers import CronTrigger
@@ -17,7 +18,6 @@ from peercron.core.schedule.slots import check
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_job
 
-SLUG_LENGTH_MAX = 40
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 #: A reference to a variable. Unlike a shell, cron does not replace it in a setting.
 _REFERENCE = re.compile(r"\$\{?\w+\}?")
@@ -54,6 +54,8 @@ class Options:
     workers: tuple[str, ...] = ()
     #: True: each slot runs on every node, as if each of them had this crontab.
     on_all: bool = False
+    #: The channels that hear of the jobs' problems.
+    notify: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +79,8 @@ class Report:
     empty_windows_lines: tuple[int, ...] = ()
     #: Number of lines that Debian's `crontab` wrote at the start of the file. `crontab -l` leaves them out.
     header_lines: int = 0
+    #: Name of a job -> the other name that releases up to 0.6.0 gave the job of the same line.
+    older_names: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def cannot(self) -> int:
@@ -100,7 +104,8 @@ def convert(text: str, options: Options, names: dict[str, int] | None = None) ->
         note = "the last line has no line end: Debian's cron refuses such a file"
         result = Result.DIFFERS if lines[-1].result is Result.IMPORTED else lines[-1].result
         lines[-1] = replace(lines[-1], result=result, notes=(*lines[-1].notes, note), refused=True)
-    return Report(tuple(lines), tuple(converter.jobs), tuple(empty_windows_lines(text)), header_lines(text))
+    empty = tuple(empty_windows_lines(text))
+    return Report(tuple(lines), tuple(converter.jobs), empty, header_lines(text), converter.older_names)
 
 
 @dataclass(slots=True)
@@ -117,6 +122,7 @@ class _Converter:
     #: Job name -> how often it was generated so far. Duplicates get a suffix such as "-2".
     names: dict[str, int] = field(default_factory=dict)
     jobs: list[dict[str, Any]] = field(default_factory=list)
+    older_names: dict[str, str] = field(default_factory=dict)
 
     def convert_line(self, line: Setting | Entry | InvalidLine) -> Line:
         match line:
@@ -203,6 +209,8 @@ class _Converter:
         if home.startswith("/"):
             table["cwd"] = home
         table |= {key: text for key in ("mailto", "mailfrom") if (text := self.env.get(key.upper(), ""))}
+        if options.notify:
+            table["notify"] = list(options.notify)
         if options.workers:
             table["workers"] = list(options.workers)
         if options.on_all:
@@ -215,14 +223,15 @@ class _Converter:
     def _name(self, entry: Entry) -> str:
         """Derive a job name from the host, the user and the line. Duplicate lines get a suffix such as "-2"."""
         command, options = entry.command.strip(), self.options
-        program, _, rest = command.partition(" ")
-        words = re.sub(r"[^A-Za-z0-9]+", "-", f"{program.rpartition('/')[2]} {rest}")
-        slug = words.strip("-").lower()[:SLUG_LENGTH_MAX].strip("-") or "line"
         source = (options.host, options.user) if options.host else ()
         content = "\n".join((*source, entry.schedule, entry.user, command)).encode("utf-8", "surrogatepass")
-        name = f"{slug}-{blake2b(content, digest_size=3).hexdigest()}"
-        self.names[name] = self.names.get(name, 0) + 1
-        return name if self.names[name] == 1 else f"{name}-{self.names[name]}"
+        start, older_start = slug(command), plain_slug(command)
+        end = f"-{blake2b(content, digest_size=3).hexdigest()}"
+        count = self.names[start + end] = self.names.get(start + end, 0) + 1
+        end += f"-{count}" * (count > 1)
+        if older_start != start:
+            self.older_names[start + end] = older_start + end
+        return start + end
 
 
 def _notes_on_flags(flags: str, job: dict[str, Any]) -> Iterator[tuple[bool, str]]:

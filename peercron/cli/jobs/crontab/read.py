@@ -100,6 +100,7 @@ def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int], *, is
         host=host,
         workers=tuple(dict.fromkeys(about["workers"])),
         on_all=about["on_all"],
+        notify=tuple(dict.fromkeys(about["notify"])),
     )
     return CrontabFile(file, convert(text, options, names), Source(host, user, str(path)), kind, zone.name, zone.reason)
 

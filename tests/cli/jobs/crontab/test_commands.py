@@ -316,7 +316,8 @@ def test_an_import_warns_once_if_no_host_can_run_the_jobs(shell: Shell, tab: Pat
 
 
 def test_an_import_to_a_node_that_exists_has_no_warning(shell: Shell, tab: Path) -> None:
-    result = shell("crontab", "import", "--apply", "--user", "ann", "--node", "n1", str(tab))
+    shell.ok("channel", "set", "ops", "mail", "ops@example.org")
+    result = shell("crontab", "import", "--apply", "--user", "ann", "--node", "n1", "--notify", "ops", str(tab))
     assert (result.exit_code, result.stderr) == (0, "")
 
 

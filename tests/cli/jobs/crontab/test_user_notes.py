@@ -34,7 +34,8 @@ def test_an_import_names_what_cron_gave_and_the_option_that_gives_it(shell, monk
 
 def test_the_command_keeps_the_users_that_are_named_and_a_named_user_lacks_nothing(shell, monkeypatch, tab) -> None:
     as_service(shell, monkeypatch, "root", "ann")
-    assert shell("crontab", "import", "--apply", "--user", "ann", tab).stderr == ""
+    shell.ok("channel", "set", "ops", "mail", "ops@example.org")
+    assert shell("crontab", "import", "--apply", "--user", "ann", "--notify", "ops", tab).stderr == ""
     notes = shell("crontab", "import", "--dry-run", tab).stderr
     assert "cannot call sudo" in notes
     assert notes.endswith("--job-users root,ann,peercron\n")
