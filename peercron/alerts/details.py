@@ -15,7 +15,6 @@ from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
-from peercron.core.model.triggers import CronTrigger, timezone_of
 from peercron.core.names import short_name
 from peercron.core.queries.alerts.expectations import duration_of_flow, expected_start_ms
 from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
@@ -114,9 +113,10 @@ class Details:
 
 
 def details_of(state: ClusterState, context: Context, notice: Notice, timezone: str) -> Details:
-    """Return the details of a notice, from the state that its channel sees. Slots are in the zone of their job."""
+    """Return the details of a notice, from the state that its channel sees. Its times are in `timezone`."""
     problem, flows = with_unrepaired_flows(state, notice.problem)
-    since, reason = local_time(problem.since_ms, timezone), f": {sentence(problem.reason)}" * bool(problem.reason)
+    since = local_time(problem.since_ms, timezone)
+    reason = f": {sentence(problem.reason, timezone)}" * bool(problem.reason)
     reason *= problem.kind not in OF_GROUPS  # its number has changed since
     if notice.kind in OVER:
         lasted = span(notice.at_ms - problem.since_ms)
@@ -208,10 +208,6 @@ def _timing_of_run(state: ClusterState, now_ms: int, run: Run | None, row: Histo
 def _run_lines(
     state: ClusterState, problem: OpenAlert, run: Run | None, row: HistoryRow, timezone: str
 ) -> Iterator[str]:
-    job = state.jobs.get(row.job_uid)
-    trigger = job.definition.trigger if job is not None else None
-    if trigger is not None and (isinstance(trigger, CronTrigger) or timezone_of(trigger) != "UTC"):
-        timezone = timezone_of(trigger)
     slot = f"slot {local_time(row.slot_ms, timezone)}"
     known = find_flow(state, row.flow) if _is_in_flow(state, row) and row.flow != row.run_id else None
     yield slot + (f", step {short_name(row.job_key)} in a flow of {short_name(known.flow.job_key)}" if known else "")
@@ -219,7 +215,7 @@ def _run_lines(
         yield from _live_steps(state, problem.run_id)
         return
     if run is not None and run.state is RunState.QUEUED and run.reason and problem.kind is not ProblemKind.STALLED:
-        yield f"it waits: {sentence(present_reason(state, run))}"
+        yield f"it waits: {sentence(present_reason(state, run), timezone)}"
     code = f", exit code {row.exit_code}" if row.exit_code is not None else ""
     if run is not None and (_is_large(run) or (run.elements and not run.parent)):
         yield from _shard_lines(state, run)

@@ -13,13 +13,12 @@ from peercron.core import rules
 from peercron.core.apply.alerts.problems import problem_id
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_JOBS, REPORTED, Notice, NoticeKind, ProblemKind
+from peercron.core.model.triggers import CronTrigger, timezone_of
 from peercron.core.names import short_name
 from peercron.core.reasons import coded
 from peercron.core.struct_rows import as_struct
 from peercron.first_use import dataclass
 from peercron.formats.api.history import Report
-from peercron.system.redaction.credentials import without_run_tokens
-from peercron.system.text.control_characters import printable
 from peercron.units import counted
 from peercron.views.name_lists import first_names
 from peercron.views.outcome_counts import ended_counts
@@ -38,6 +37,7 @@ class Entry(NamedTuple):
     details: Details
     #: The kind of the notice in the state, for programs. People may get other words: see `_true_now`.
     stored_kind: NoticeKind
+    timezone: str = ""
 
     def text(self, *, with_output: bool = True) -> str:
         notice = self.notice
@@ -76,11 +76,11 @@ class Subject:
     @property
     def cause(self) -> str:
         """Return the one line that says most about the cause, or "" if none is known. Equal causes are merged."""
-        notice, details, _ = self.current[0]
+        notice, details, _, timezone = self.current[0]
         if notice.kind in OVER:
             return sentence(notice.why)
         limit = details.timing.line if details.timing is not None and details.timing.limit_ms else ""
-        return limit or (details.error if details.is_error else "") or sentence(notice.problem.reason)
+        return limit or (details.error if details.is_error else "") or sentence(notice.problem.reason, timezone)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,9 +127,22 @@ def message_of(
     context: Context | None = None,
 ) -> Message:
     """Return the message with these notices, and with the daily digest if there is one."""
-    context, timezone = context or Context(), state.channels[channel].timezone
+    context = context or Context()
+    timezone = timezone_of_message(state, channel, context.teams, waiting.values())
     subjects = [subject_of(state, context, notices, timezone) for notices in by_subject(waiting.values())]
     return assemble(Envelope(cluster, channel, timezone, context), waiting, subjects, digest)
+
+
+def timezone_of_message(state: ClusterState, channel: str, teams: Collection[str], notices: Iterable[Notice]) -> str:
+    """Return the one time zone of a message: that of its channel, or else the one that its jobs share, or else UTC.
+
+    `teams`: those of the channel. A job of another namespace does not count, because the channel may not see it.
+    """
+    keys = {notice.problem.subject for notice in notices if notice.problem.kind in OF_JOBS}
+    seen = [key for key in keys if key in state.job_uids and (not teams or key.partition("/")[0] in teams)]
+    triggers = [state.jobs[state.job_uids[key]].definition.trigger for key in seen]
+    zones = {timezone_of(each) for each in triggers if isinstance(each, CronTrigger) or timezone_of(each) != "UTC"}
+    return state.channels[channel].timezone or (zones.pop() if len(zones) == 1 else "UTC")
 
 
 class Envelope(NamedTuple):
@@ -189,8 +202,9 @@ def _entry(state: ClusterState, context: Context, notice: Notice, stored: Notice
     shown, visible = shown_to(state, context.teams, notice)
     if visible is None:
         since = local_time(shown.problem.since_ms, timezone)
-        return Entry(shown, Details((f"since {since}", f"this concerns another namespace; {WHOM_TO_ASK}")), stored)
-    return Entry(shown, details_of(visible, context, shown, timezone), stored)
+        details = Details((f"since {since}", f"this concerns another namespace; {WHOM_TO_ASK}"))
+        return Entry(shown, details, stored, timezone)
+    return Entry(shown, details_of(visible, context, shown, timezone), stored, timezone)
 
 
 def _true_now(state: ClusterState, notice: Notice, *, is_last: bool) -> Notice:
@@ -245,7 +259,7 @@ def _digest_lines(report: Report, timezone: str, teams: Collection[str] = ()) ->
         times = f" ({row['count']} times)" if row["count"] > 1 else ""
         what = f"{row['what'].replace('_', ' ')} {short_name(row['name'])}{times}"
         command = f"\n  {repair_text(row.get('repair')) or row['command']}" if row["command"] else ""
-        why = printable(without_run_tokens(row["why"]))
+        why = sentence(row["why"], timezone)
         paragraphs.append(f"{what}, {local_time(row['at'], timezone)}: {why}{command}")
     paragraphs += ["More jobs had problems: peercron report"] if report["more"] else []
     return title, tuple(paragraphs)

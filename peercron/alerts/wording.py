@@ -13,6 +13,7 @@ from peercron.core.reasons import words
 from peercron.core.schedule.zones import zone_named
 from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable
+from peercron.system.text.time_zones import named_zone
 from peercron.views.json_rows import instant
 
 #: Kinds of notices which say that a problem is over.
@@ -74,9 +75,9 @@ def _event_in_detail(notice: Notice) -> str:
     return event_of(notice) + step + times
 
 
-def sentence(reason: str) -> str:
-    """Return a reason as one line without control characters or tokens of runs."""
-    return printable(without_run_tokens(words(reason)))
+def sentence(reason: str, timezone: str = "") -> str:
+    """Return a reason as one line without control characters or tokens of runs, with its instants in a time zone."""
+    return printable(without_run_tokens(named_zone(timezone).sentences(words(reason))))
 
 
 def local_time(text: str | int, timezone: str) -> str:

@@ -15,8 +15,8 @@ from peercron.clock import SystemClock
 from peercron.units import format_instant, instant_ms
 
 if TYPE_CHECKING:
-    from peercron.cli.terminal.time_zones import Zone
     from peercron.system.text.instant_parser import Period
+    from peercron.system.text.time_zones import Zone
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -57,9 +56,9 @@ class LazyGroup(click.Group):
         try:
             return super().invoke(ctx)
         except click.UsageError as error:
-            if suggestion := _suggestion(error):
-                raise click.UsageError(error.message + suggestion, error.ctx) from None
-            raise
+            from peercron.cli.command_hints import with_suggestion  # imported here, so that --help starts fast
+
+            raise with_suggestion(error) from None
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the commands, then the options. Click has them the other way round."""
@@ -71,19 +70,6 @@ class LazyGroup(click.Group):
         for heading, commands in self.sections.items():
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), command.help) for name, command in commands.items()])
-
-
-def _suggestion(error: click.UsageError) -> str:
-    """Return the commands that resemble an unknown one. Click suggests no lazy ones, and before 8.4 none at all."""
-    from difflib import get_close_matches  # imported here, so that --help starts fast
-
-    unknown, ctx = re.fullmatch(r"No such command '(.*)'\.", error.format_message()), error.ctx
-    if unknown is None or ctx is None or not isinstance(ctx.command, click.Group):
-        return ""
-    similar = sorted(map(repr, get_close_matches(unknown[1], ctx.command.list_commands(ctx))))
-    if len(similar) > 1:
-        return f" (Did you mean one of: {', '.join(similar)}?)"
-    return f" Did you mean {similar[0]}?" if similar else ""
 
 
 def _with_paragraph(text: str | None, paragraph: str) -> str:

@@ -23,10 +23,10 @@ if TYPE_CHECKING:
     from email.message import Message
 
     from peercron.cli.service.installed_node import InstalledNode
-    from peercron.cli.terminal.time_zones import Zone
     from peercron.client import Connection
     from peercron.client.application import Location
     from peercron.formats.api.endpoint import Endpoint, In, Out
+    from peercron.system.text.time_zones import Zone
 
 #: The longest duration that an option accepts. A limit is needed because sockets reject timeouts of 300 years or more.
 DURATION_S_MAX = 366 * 86_400.0
@@ -67,14 +67,14 @@ class Options:
     def zone(self) -> Zone:
         """The time zone of the output, and of local times in options: that of this host, or the one of `use_zone`."""
         if self._zone is None:
-            from peercron.cli.terminal.time_zones import zone_of_host  # imported here, because --help needs no zones
+            from peercron.system.host.timezone import zone_of_host  # imported here, because --help needs no zones
 
             self._zone = zone_of_host()
         return self._zone
 
     def use_zone(self, name: str) -> None:
         """Choose the time zone of a job's schedule. A command does this before it prints or reads an instant."""
-        from peercron.cli.terminal.time_zones import named_zone
+        from peercron.system.text.time_zones import named_zone
 
         self._zone = named_zone(name)
 

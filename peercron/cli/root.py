@@ -20,13 +20,23 @@ from peercron.version import __version__
 
 #: Heading in the help -> name -> command.
 SECTIONS = {
-    "Run a cluster": {
+    "Start here": {
         "demo": LazyCommand("peercron.cli.cluster.demo:demo", "Run a cluster with sample jobs on this machine."),
-        "node": LazyCommand(
-            "peercron.cli.cluster.run_node:node", "Run a node in the foreground. Short form: peercron --peers …"
-        ),
         "service": LazyCommand(
             "peercron.cli.service.commands:service", "Install a node or a worker as a service of systemd."
+        ),
+        "crontab": LazyCommand(
+            "peercron.cli.jobs.crontab.commands:crontab", "Check crontab files, and import them as jobs."
+        ),
+        "job": LazyCommand("peercron.cli.jobs.commands:job", "Manage jobs: add, apply, list, run, pause, explain, …"),
+        "channel": LazyCommand(
+            "peercron.cli.monitoring.alerts.channels:channel", "Manage channels for alerts: mail, chat, …"
+        ),
+        "status": LazyCommand("peercron.cli.monitoring.status:status", "Show the leader, the members and the workers."),
+    },
+    "Run a cluster": {
+        "node": LazyCommand(
+            "peercron.cli.cluster.run_node:node", "Run a node in the foreground. Short form: peercron --peers …"
         ),
         "member": LazyCommand(
             "peercron.cli.cluster.members:member", "Add, remove and drain members; transfer leadership."
@@ -38,8 +48,7 @@ SECTIONS = {
         "pause": LazyCommand("peercron.cli.cluster.cluster_pause:pause", "Pause the schedules of all jobs."),
         "resume": LazyCommand("peercron.cli.cluster.cluster_pause:resume", "End `peercron pause`."),
     },
-    "Define and run jobs": {
-        "job": LazyCommand("peercron.cli.jobs.commands:job", "Manage jobs: add, apply, list, run, pause, explain, …"),
+    "More about jobs": {
         "apply": LazyCommand(
             "peercron.cli.jobs.jobs_toml:apply", "Short for `job apply`: make the jobs match a jobs.toml."
         ),
@@ -47,9 +56,6 @@ SECTIONS = {
             "peercron.cli.jobs.jobs_toml:plan", "Short for `job plan`: show what `apply` would change."
         ),
         "exec": LazyCommand("peercron.cli.jobs.run_on_hosts:run_on_hosts", "Run a command on all hosts, once."),
-        "crontab": LazyCommand(
-            "peercron.cli.jobs.crontab.commands:crontab", "Check crontab files, and import them as jobs."
-        ),
         "run": LazyCommand("peercron.cli.jobs.runs:run", "Show, cancel and retry runs, and read their output."),
         "flow": LazyCommand(
             "peercron.cli.jobs.flows.commands:flow", "Show, retry and cancel flows: chains of dependent runs."
@@ -65,7 +71,6 @@ SECTIONS = {
         ),
     },
     "See what happens": {
-        "status": LazyCommand("peercron.cli.monitoring.status:status", "Show the leader, the members and the workers."),
         "top": LazyCommand(
             "peercron.cli.monitoring.top.command:top", "Show runs, queues, locks and events on a live screen."
         ),
@@ -84,9 +89,6 @@ SECTIONS = {
         ),
         "alert": LazyCommand(
             "peercron.cli.monitoring.alerts.commands:alert", "Show open problems, and choose who gets alerts."
-        ),
-        "channel": LazyCommand(
-            "peercron.cli.monitoring.alerts.channels:channel", "Manage channels for alerts: mail, chat, …"
         ),
     },
     "Coordinate programs": {
@@ -246,13 +248,6 @@ def _part_of_text(error: UnicodeError) -> str:
     invoke_without_command=True,
     context_settings={"help_option_names": HELP_FLAGS},
     epilog="""\b
-Examples:
-  peercron demo                          # try it on this machine
-  peercron --peers a:7400,b:7400,c:7400  # start a cluster: on each host
-  peercron job add hello --every 30s --shell 'echo hello'
-  peercron status
-
-\b
 Exit codes:
   0  done                     5  done, but something is wrong
   1  refused or failed        6  conflict, such as a taken name
@@ -266,8 +261,16 @@ Exit codes:
 def cli(ctx: click.Context) -> int:
     """Run jobs on a cluster of equal nodes: cron that outlives its machines.
 
+    \b
+    Examples:
+      peercron demo                                # try it on this machine
+      sudo peercron service install --peers a,b,c  # start a cluster of 3 hosts
+      peercron crontab import my.crontab --apply   # take over cron's jobs
+      peercron job add backup --schedule '15 1 * * *' -- /srv/backup.sh
+      peercron job list
+
     Each command has its own help: peercron COMMAND --help.
-    """
+    """  # noqa: D301 - \b is a marker of click
     if ctx.invoked_subcommand is None:
         click.echo(ctx.get_help(), err=True)
         return USAGE

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from urllib.parse import quote
 
 import pytest
@@ -16,7 +17,7 @@ from peercron.core.commands.runs import RunJob
 from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.model.policies import Expect, Notify
 from peercron.core.model.runs import AttemptState, Run
-from peercron.core.model.triggers import ManualTrigger
+from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.reasons import coded, words
 from peercron.core.row_copies import replace
 from tests.core.builders import HOUR, NOW, cluster, done, finished, only_run, place, put
@@ -42,6 +43,29 @@ def notice(what: str, kind: str, why: str = "", subject: str = KEY, **more) -> N
 
 def told(state: ClusterState, *notices: Notice, after_ms: int = 0) -> Message:
     return message_of(state, "prod", "ops", dict(enumerate(notices)), context=Context(URL, NOW + after_ms))
+
+
+@pytest.mark.parametrize(
+    ("of_channel", "of_jobs", "teams", "expected"),
+    [
+        ("", ["Europe/Berlin"], (), "Europe/Berlin"),
+        ("", ["Europe/Berlin", "Europe/Berlin"], (), "Europe/Berlin"),
+        ("", ["Europe/Berlin", "Asia/Tokyo"], (), "UTC"),
+        ("", ["Europe/Berlin"], ("other",), "UTC"),
+        ("Asia/Tokyo", ["Europe/Berlin"], (), "Asia/Tokyo"),
+    ],
+)
+def test_a_message_has_one_time_zone(of_channel, of_jobs, teams, expected) -> None:
+    state, notices = cluster("a"), {}
+    done(state, SetChannel("ops", ChannelKind.MAIL, "ops@example.org", timezone=of_channel))
+    for n, zone in enumerate(of_jobs):
+        put(state, f"j{n}", trigger=CronTrigger("0 2 * * *", zone))
+        done(state, RunJob(f"default/j{n}"))
+        about = {"run_id": only_run(state, f"j{n}").id, "reason": coded("no_partner", "load", NOW)}
+        notices[n] = notice("opened", "failed", subject=f"default/j{n}", **about)
+    message = message_of(state, "prod", "ops", notices, context=Context(teams=frozenset(teams)))
+    texts = [message.text, *(subject.line for subject in message.subjects)]
+    assert set(re.findall(r"\d\d:\d\d (\w+/\w+|UTC)", "\n".join(texts))) == {expected}
 
 
 @pytest.mark.parametrize("kind", ProblemKind)

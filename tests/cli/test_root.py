@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import re
 import subprocess
 import sys
 from importlib import import_module
@@ -16,6 +17,7 @@ import pytest
 from click.testing import CliRunner
 
 from peercron import __version__
+from peercron.cli.jobs.add import add
 from peercron.cli.options import Options
 from peercron.cli.root import COMMANDS, SECTIONS, cli
 from peercron.consensus.journal import JournalDamaged
@@ -101,10 +103,27 @@ def test_help_loads_no_command() -> None:
 def test_help_lists_each_command_once_under_its_task_and_before_the_options() -> None:
     text = CliRunner().invoke(cli, ["--help"], terminal_width=78).stdout  # click's width on a terminal of 80 columns
     paragraphs = [paragraph.splitlines() for paragraph in text.partition("\n\nOptions:\n")[0].split("\n\n")]
+    paragraphs = [lines for lines in paragraphs if lines[0] != "  Examples:"]
     listed = {heading: [row.split()[0] for row in rows] for heading, *rows in paragraphs if heading.endswith(":")}
     assert listed == {f"{heading}:": list(commands) for heading, commands in SECTIONS.items()}
     assert sum(map(len, listed.values())) == len(COMMANDS)
     assert [line for line in text.splitlines() if len(line) > 80] == []
+
+
+def test_help_begins_with_examples_and_the_six_commands_of_the_first_hour() -> None:
+    examples, _, rest = CliRunner().invoke(cli, ["--help"]).stdout.partition("Start here:\n")
+    first = [row.split()[0] for row in rest.partition("\n\n")[0].splitlines()]
+    assert first == ["demo", "service", "crontab", "job", "channel", "status"]
+    assert "crontab import" in examples
+    assert "--schedule '15 1 * * *'" in examples
+
+
+def test_the_help_of_job_add_lists_six_options_first_and_each_option_once() -> None:
+    text = CliRunner().invoke(cli, ["job", "add", "--help"]).stdout.partition("Common options:")[2]
+    common, others = (re.findall(r"(?m)^  (?:-h, )?(--[\w-]+)", part) for part in text.split("Other options:"))
+    assert common == ["--schedule", "--tz", "--shell", "--script", "--retry", "--notify"]
+    shown = [each.opts[0] for each in add.params if isinstance(each, click.Option) and not each.hidden]
+    assert sorted(common + others) == sorted([*shown, "--help"])
 
 
 @pytest.mark.parametrize("name", COMMANDS)
@@ -147,6 +166,10 @@ def test_without_arguments_it_prints_help_and_exits_with_2() -> None:
         (("stats",), "status"),
         (("--peer", "a:1"), "--peers"),
         (("job", "lst"), "list"),
+        (("list",), "Did you mean 'job list'?"),
+        (("ls",), "Did you mean 'job list'?"),
+        (("job", "delete", "a"), "Did you mean 'rm'?"),
+        (("member", "rm", "a"), "Did you mean 'remove'?"),
         (("status", "--tineout", "1s"), "--timeout"),
         (("status", "--timeout", "soon"), "duration"),
         (("status", "--timeout", "99999d"), "must be at most 366d"),

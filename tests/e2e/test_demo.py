@@ -66,6 +66,17 @@ def test_the_demo_misses_and_repeats_no_slot_when_its_leader_is_killed(tmp_path:
     assert list(tmp_path.iterdir()) == []
 
 
+def test_by_default_the_demo_shows_a_few_runs_the_kill_and_that_the_work_goes_on(tmp_path: Path) -> None:
+    demo = start_demo("--for", "12s", "--kill-leader-at", "5s", folder=tmp_path)
+    out, messages = demo.communicate(timeout=110)
+    assert demo.returncode == 0, out + messages
+    before, after = out.split("(kill -9)")
+    assert 1 <= before.count("hello from") <= 3
+    assert 1 <= after.count("hello from") <= 6
+    assert "attempt 2 of a report" in after
+    assert "on purpose: OperationalError" not in out
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_demo_ends_its_nodes(number: signal.Signals, tmp_path: Path) -> None:
     demo = start_demo("--nodes", "1", folder=tmp_path)
@@ -123,7 +134,7 @@ def test_the_demo_ends_with_a_message_when_its_node_has_ended(tmp_path: Path) ->
 
 
 def test_the_shop_fails_in_its_first_minute_and_can_be_repaired(tmp_path: Path) -> None:
-    demo = start_demo("--nodes", "1", folder=tmp_path)
+    demo = start_demo("--nodes", "1", "-v", folder=tmp_path)
     assert demo.stdout is not None
 
     def line_with(*texts: str) -> str:

@@ -19,7 +19,7 @@ def body_of(message: Message) -> dict[str, Any]:
 
 def notice_json(entry: Entry) -> dict[str, Any]:
     """Return a notice as JSON."""
-    notice, details, stored_kind = entry
+    notice, details, stored_kind, _ = entry
     problem, timing = notice.problem, details.timing
     return {
         "what": stored_kind.value,

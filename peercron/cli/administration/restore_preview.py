@@ -9,8 +9,8 @@ from peercron.cli.output import print_data_line, print_labelled, print_line, pri
 from peercron.units import counted
 
 if TYPE_CHECKING:
-    from peercron.cli.terminal.time_zones import Zone
     from peercron.formats.api.snapshots import LostSlots, RestorePreview
+    from peercron.system.text.time_zones import Zone
 
 #: A list names this many slots. The JSON has more.
 SLOTS_SHOWN_MAX: Final = 50

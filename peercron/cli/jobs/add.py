@@ -16,8 +16,10 @@ from peercron.cli.jobs.scripts import script_option
 from peercron.cli.options import PATH, Options, common, name_and_value, options_of
 from peercron.cli.output import in_zone, instant_in_words, print_message, print_record
 from peercron.cli.route_paths import job_path
+from peercron.clock import SystemClock
 from peercron.core.names import is_valid_name
 from peercron.errors import Refused
+from peercron.system.host.timezone import zone_of_host
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs import JobView, Slot, Slots
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
 SLOTS_SEARCHED = 20
 #: Flags with a duration. As everywhere on the command line, a number without a unit is in seconds.
 _DURATIONS = ("every", "timeout", "lost_after", "slice", "retry_base", "retry_cap", "misfire_window")
+_COMMON_OPTIONS = ("--schedule", "--tz", "--shell", "--script", "--retry", "--notify")
 
 
 def _codes(ctx: click.Context, param: click.Parameter, value: str | None) -> list[int] | None:
@@ -36,15 +39,20 @@ def _codes(ctx: click.Context, param: click.Parameter, value: str | None) -> lis
         raise click.BadParameter(f"must be numbers like 23,24; got {value!r:.80}", ctx, param) from None
 
 
-@click.command(
-    epilog="""\b
-Examples:
-  peercron job add backup --schedule '15 1 * * *' -- /srv/backup.sh --full
-  peercron job add hello --every 5s --shell 'echo "hello from $PEERCRON_NODE"'
-  peercron job add report --after ingest,clean -- /srv/report.sh
-  peercron job add ping --every 30s --http-url https://partner.example/hook
+class _CommonOptionsFirst(click.Command):
+    """A command whose help lists `_COMMON_OPTIONS` apart from its many others."""
 
-A job has more settings than these options. Write them into a jobs.toml, and use `peercron apply`.""",
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        records = {param.opts[0]: record for param in self.get_params(ctx) if (record := param.get_help_record(ctx))}
+        with formatter.section("Common options"):
+            formatter.write_dl([records.pop(flag) for flag in _COMMON_OPTIONS])
+        with formatter.section("Other options"):
+            formatter.write_dl([record for flag, record in records.items() if flag.startswith("-")])
+
+
+@click.command(
+    cls=_CommonOptionsFirst,
+    epilog="A job has more settings than these options. Write them into a jobs.toml, and use `peercron apply`.",
 )
 @named("name", callback=None)
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[-- CMD…]")
@@ -52,7 +60,8 @@ A job has more settings than these options. Write them into a jobs.toml, and use
     "--schedule",
     multiple=True,
     metavar="CRON",
-    help="Cron expression: five fields, or six with seconds first. Repeatable.",
+    help="Cron expression: minute, hour, day, month and weekday, as in a crontab. With six fields, seconds come first. "
+    "Repeatable.",
 )
 @click.option("--every", metavar="DURATION", help="Run at this interval, like 30s or 1h30m.")
 @click.option(
@@ -204,9 +213,19 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     """Add a job.
 
-    It runs CMD, a --shell line, a --script, an HTTP call or a Python class. Without --schedule, --every, --at, --after
-    or --queue, the job runs only when `job run` starts it.
-    """
+    It runs CMD, a --shell line, a --script, an HTTP call or a Python class. Any node may run it, so its files must be
+    on all nodes, or travel with --script. Without --schedule, --every, --at, --after or --queue, the job runs only when
+    `job run` starts it.
+
+    \b
+    Examples:
+      peercron job add backup --schedule '15 1 * * *' -- /srv/backup.sh --full
+      peercron job add sums --schedule '0 9 * * mon-fri' --tz Europe/Berlin \\
+        --script sums.py --retry 3 --notify ops
+      peercron job add hello --every 5s --shell 'echo "hello from $PEERCRON_NODE"'
+      peercron job add report --after ingest,clean -- /srv/report.sh
+      peercron job add ping --every 30s --http-url https://partner.example/hook
+    """  # noqa: D301 - \b is a marker of click
     options = options_of()
     definition = _definition(name, words, given | _instants(options, given))
     method, path = ("PUT", job_path(name)) if replace else ("POST", "/v1/jobs")
@@ -228,7 +247,7 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     slots: Slots = options.get(job_path(row["key"], "/next"), n=SLOTS_SEARCHED)
     if "in_words" in row:
         print_message(options, f"runs {in_zone(row['in_words'])}")
-    print_notes(options, "note: ", row.get("notes", ()))
+    print_notes(options, "note: ", [*_note_on_utc(definition, row), *row.get("notes", ())])
     # In mode slice with on_absent = "skip", only the nodes' own clocks start runs. So `job run` is not possible.
     by_hand = row.get("mode") != "slice" or row.get("on_absent", "skip") != "skip"
     try_it, turns = (
@@ -240,6 +259,15 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     else:
         next_run = _next_run(slots["next"], options)
     print_message(options, f"{next_run}{try_it if by_hand else turns}")
+
+
+def _note_on_utc(definition: dict[str, Any], row: JobView) -> list[str]:
+    """Return a note if the user has named no time zone, and may have meant that of this host."""
+    from peercron.cli.jobs.zone_note import note_on_utc
+
+    if "schedule" not in row or "timezone" in row or "timezone" in definition:
+        return []
+    return [*filter(None, [note_on_utc(row["schedule"], zone_of_host(), SystemClock().wall_ms())])]
 
 
 def _note_missing_jobs(options: Options, definition: dict[str, Any], error: Refused) -> None:

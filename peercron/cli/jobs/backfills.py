@@ -41,8 +41,8 @@ def backfill() -> None:
 @common()
 def list_backfills(job_name: str | None, count: int) -> None:
     """List the live backfills, and then those that have ended."""
-    from peercron.cli.terminal.time_zones import named_zone
     from peercron.formats.api import backfills as api
+    from peercron.system.text.time_zones import named_zone
 
     options = options_of()
     rows = options.call(api.LIST, api.BackfillsQuery(job=job_name, limit=count))["backfills"]

@@ -44,8 +44,8 @@ from peercron.cli.output import (
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import job_parameters, job_path
-from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.errors import Refused
+from peercron.system.host.timezone import zone_of_host
 from peercron.system.redaction.credentials import without_passwords
 from peercron.units import counted
 
@@ -106,7 +106,7 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
     columns: tuple[Column[JobView], ...] = (
         Column("NAME", lambda row: str(row["name"] if row["namespace"] == "default" else row["key"])),
         Column("KIND", _kind, priority=4),
-        Column("SCHEDULE", lambda row: in_zone(trigger_text(row)) if "at" in row else trigger_text(row)),
+        Column("SCHEDULE", lambda row: _schedule(row, options)),
         Column("NEXT", lambda row: _next(row, options), priority=1, min_words=2),
         Column("LAST", lambda row: _last(row, options), min_words=1),
         Column(
@@ -154,6 +154,14 @@ def trigger_text(row: JobView) -> str:
         return f"on {next(iter(row['on']))}"
     triggers = (f"{key} {row.get(key)}" for key in ("every", "at", "when", "queue") if key in row)
     return next(triggers, "webhook" if row.get("webhook") else "–")
+
+
+def _schedule(row: JobView, options: Options) -> str:
+    """Return `trigger_text`. A cron schedule in UTC names its zone if the instants beside it are in another one."""
+    if "at" in row:
+        return in_zone(trigger_text(row))
+    is_unnamed = "schedule" in row and "timezone" not in row and options.zone.name != "UTC"
+    return trigger_text(row) + "  UTC" * is_unnamed
 
 
 def _next(row: JobView, options: Options) -> str:
@@ -229,10 +237,7 @@ def next_slots(name: str | None, count: int) -> None:
     answer: Slots = options.get(job_path(name, "/next"), n=count)
     slots = answer["next"]
     options.use_zone(answer["timezone"])
-    columns: list[Column[Slot]] = [
-        Column("LOCAL", lambda row: f"{row['local']}  {answer['timezone']}"),
-        Column("WHEN", lambda row: format_instant(row["scheduled_for"], options)),
-    ]
+    columns: list[Column[Slot]] = [Column("WHEN", lambda row: format_instant(row["scheduled_for"], options))]
     if any("node" in row for row in slots):
         columns.append(Column("NODE", lambda row: row["node"] or "–"))
     if any("moved_from" in row for row in slots):

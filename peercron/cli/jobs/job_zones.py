@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 from peercron.cli.instant_options import now
 from peercron.cli.options import Options
 from peercron.cli.route_paths import job_path
-from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.errors import PeercronError
+from peercron.system.host.timezone import zone_of_host
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs import JobView

@@ -18,6 +18,7 @@ from peercron.cli.output import print_line, print_message, print_record, print_r
 from peercron.cli.progress import while_waiting
 from peercron.errors import ConfigError, OutcomeUnknown, Problem, Refused, Unreachable
 from peercron.system.redaction.credentials import without_passwords
+from peercron.system.text.time_zones import Zone, named_zone
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -218,10 +219,10 @@ def _name_of(change: Change) -> str:
     return short_name(change["job"]) if change["job"] else "{kind} {name}".format_map(change)
 
 
-def print_notes(options: Options, start: str, notes: Iterable[str]) -> None:
+def print_notes(options: Options, start: str, notes: Iterable[str], zone: Zone | None = None) -> None:
     """Print each note after `start`. Unless the output is for people, they go to stderr."""
     for note in notes:
-        print_line(start + options.zone.sentences(note), err=not options.for_people)
+        print_line(start + (zone or options.zone).sentences(note), err=not options.for_people)
 
 
 def _print_change(options: Options, change: Change) -> None:
@@ -241,9 +242,10 @@ def _print_change(options: Options, change: Change) -> None:
         else:
             for line in _changed_values(key, before, after):
                 print_line(without_passwords(f"    {line}"))
+    zone = named_zone(change["next_timezone"]) if "next_timezone" in change else options.zone
     if not fields or _SCHEDULE_KEYS & change["fields"].keys():
-        _print_schedule(options, change)
-    print_notes(options, "    note: ", change.get("notes", ()))
+        _print_schedule(zone, change)
+    print_notes(options, "    note: ", change.get("notes", ()), zone)
 
 
 def _changed_values(path: str, before: object, after: object, *, is_nested: bool = False) -> Iterator[str]:
@@ -270,13 +272,13 @@ def _days_text(before: Sequence[str], after: Sequence[str]) -> str:
     return "; ".join(parts) or "the same days, listed differently"
 
 
-def _print_schedule(options: Options, change: Change) -> None:
+def _print_schedule(zone: Zone, change: Change) -> None:
     if "in_words" not in change:
         return
-    runs = [options.zone.local(run) for run in change.get("next", ())]
+    runs = [zone.local(run) for run in change.get("next", ())]
     form = "%Y-%m-%d %H:%M:%S" if any(run.second for run in runs) else "%Y-%m-%d %H:%M"
-    following = f"; next: {', '.join(run.strftime(form) for run in runs)} {options.zone.name}" if runs else ""
-    print_line(f"    runs {options.zone.sentences(change['in_words'])}{following}")
+    following = f"; next: {', '.join(run.strftime(form) for run in runs)} {zone.name}" if runs else ""
+    print_line(f"    runs {zone.sentences(change['in_words'])}{following}")
 
 
 def _value_text(value: object) -> str:

@@ -13,7 +13,7 @@ from typing import Final
 
 from peercron.alerts.details import Context
 from peercron.alerts.failures import MeansMissing, NotSent, Rejected
-from peercron.alerts.message import Digest, Envelope, Message, assemble, by_subject, subject_of
+from peercron.alerts.message import Digest, Envelope, Message, assemble, by_subject, subject_of, timezone_of_message
 from peercron.alerts.senders import Delivery, Outbox, notice_id
 from peercron.alerts.services.pagerduty import NOTICES_MAX as PAGERDUTY_NOTICES_MAX
 from peercron.alerts.team_notices import rights_of_teams, shown_to
@@ -196,7 +196,7 @@ class AlertSender:
         notices = {number: each for number, each in state.notices.get(name, {}).items() if number <= last}
         if name not in state.channels or not (notices or digest):
             return None
-        settings, timezone = self._node.settings, state.channels[name].timezone
+        settings, timezone = self._node.settings, timezone_of_message(state, name, teams, notices.values())
         context = Context(settings.dashboard_url, self._clock.wall_ms(), await self._old_runs(notices.values()), teams)
         subjects = [
             subject_of(self._node.state, context, group, timezone)

@@ -126,6 +126,8 @@ def schedule_view(
     if not isinstance(trigger, TIMED):
         return {}
     in_words: Preview = {"in_words": schedule_in_words(definition, uid)}
+    if isinstance(trigger, CronTrigger):
+        in_words["next_timezone"] = trigger.timezone
     if not uid and depends_on_uid(trigger):
         return in_words
     zone = zone_of(trigger)

@@ -58,6 +58,7 @@ class Preview(TypedDict):
 
     in_words: NotRequired[str]
     next: NotRequired[list[str]]
+    next_timezone: NotRequired[str]
     notes: NotRequired[list[str]]
 
 
@@ -97,7 +98,8 @@ class Change(Preview, Draft):
 
     fields: in an update, the changed keys, each with [old value, new value]; null stands for a missing key
     in_words: the job's schedule in words; only the first 200 new or changed jobs have this and `next`
-    next: times of the next runs; a cron schedule uses its own time zone, other schedules use UTC
+    next: times of the next runs, in the job's time zone
+    next_timezone: the time zone of `next`; missing: the job has no cron schedule
     notes: keys without effect and inherited defaults; in a change also probable mistakes, and how a join pairs runs
     moved_from: in an update, the key that the job has had until now; missing: the job is not moved
     waiting_runs: number of runs that wait for a further attempt, and keep their old task and hosts; missing: none

@@ -199,13 +199,18 @@ class OnTable(Table):
     """
 
     tcp: Annotated[
-        str | None, Key("this address stops accepting connections, as most nodes see it", example='"db:5432"')
+        str | None, Key("start a run when most nodes can no longer connect to this address", example='"db:5432"')
     ] = None
     http: Annotated[
-        CheckUrlTable | None, Key("this URL stops answering as expected, as most nodes see it", main_key="url")
+        CheckUrlTable | None, Key("start a run when this URL stops answering most nodes as expected", main_key="url")
     ] = None
     file: Annotated[
-        str | None, Key("a file appears on a node; the run starts there", example='"/in/orders.csv"', within_team=True)
+        str | None,
+        Key(
+            "start a run when this file appears on a node; the run starts on that node",
+            example='"/in/orders.csv"',
+            within_team=True,
+        ),
     ] = None
     event: Annotated[
         str | None,
@@ -253,7 +258,7 @@ class OnTable(Table):
     rise: Annotated[
         int | None,
         Key(
-            "good results in a row that turn the verdict to good",
+            "how many probes in a row must succeed before the target counts as up",
             example="3",
             beside=('tcp = "db:5432"',),
             default_text="2, files 1",
@@ -264,7 +269,7 @@ class OnTable(Table):
     fall: Annotated[
         int | None,
         Key(
-            "bad results in a row that turn the verdict to bad",
+            "how many probes in a row must fail before the target counts as down",
             example="5",
             beside=('tcp = "db:5432"',),
             default_text="3, files 1",
@@ -304,7 +309,7 @@ class RetryTable(Table):
         bool, Key("pick each pause between half and all of its length", example="false", within_team=True)
     ] = True
     on: Annotated[
-        RetryOn, Key("where the next attempt goes, if there is a choice", example='"any"', within_team=True)
+        RetryOn, Key("on which node the next attempt runs, if several may run it", example='"any"', within_team=True)
     ] = RetryOn.OTHER_NODE
 
 
@@ -499,7 +504,7 @@ class MisfireTable(Table):
     window: Annotated[
         str,
         Key(
-            "older slots are recorded as missed",
+            "a slot that is later than this does not run, and is recorded as missed",
             example='"6h"',
             default_text='`"0s"` (1 h, or one period if longer)',
             duration=True,
@@ -509,7 +514,7 @@ class MisfireTable(Table):
     max: Annotated[
         int | None,
         Key(
-            "most slots that `all` makes up for",
+            "with policy `all`: how many missed slots run at most",
             example="100",
             beside=('policy = "all"',),
             default_text="20",
@@ -525,7 +530,8 @@ class FlowTable(Table):
     overlap: Annotated[
         Overlap | None,
         Key(
-            "what the next flow does while this one is live; without it, each goes on by itself",
+            "what a new flow does while an earlier flow of this job still runs; without this key, flows run side "
+            "by side",
             example='"queue_all"',
             type_text="as [`overlap`](#missed-slots-and-overlap)",
             within_team=True,
@@ -566,7 +572,7 @@ class NotifyTable(Table):
     remind: Annotated[
         str,
         Key(
-            "when a lasting problem is told again",
+            "repeat the alert at this interval while the problem lasts",
             example='"1d"',
             beside=('to = ["ops"]',),
             default_text='`"0s"` (never)',
@@ -655,8 +661,8 @@ class KeepTable(Table):
     attempt_output_max: Annotated[
         str | None,
         Key(
-            "how much of an attempt's output is [kept](../logs.md#what-is-kept): the first MiB and the newest; 2MiB "
-            "to 1GiB",
+            "how much of an attempt's output is [kept](../logs.md#what-is-kept), 2MiB to 1GiB; a longer output "
+            "loses its middle",
             example='"200MiB"',
             type_text="size",
             default_text="16MiB",
@@ -694,7 +700,8 @@ class PauseTable(Table):
     by: Annotated[
         PausedBy | None,
         Key(
-            "an [export](file-rules.md#export) writes this key for a pause that did not come from a file",
+            "who has paused the job; only an [export](file-rules.md#export) writes this key, so that the pause "
+            "survives",
             example='"hand"',
             type_text="`hand`, `application`",
             within_team=True,
@@ -706,7 +713,7 @@ class DstTable(Table):
     gap: Annotated[
         DstGap | None,
         Key(
-            "a slot whose local time does not exist on the day of a clock change",
+            "what happens to a slot whose local time does not exist on the day of a clock change",
             example='"skip"',
             default_text="[by the schedule](schedule-rules.md#clock-changes)",
             within_team=True,
@@ -715,7 +722,7 @@ class DstTable(Table):
     overlap: Annotated[
         DstOverlap | None,
         Key(
-            "a slot whose local time exists twice",
+            "what happens to a slot whose local time exists twice on the day of a clock change",
             example='"second"',
             default_text="[by the schedule](schedule-rules.md#clock-changes)",
             within_team=True,
@@ -778,7 +785,7 @@ class HttpTable(Table):
     references: Annotated[
         dict[str, object] | None,
         Key(
-            "the references of `url` and `headers`, as the API shows them; `url` is then empty",
+            "only in answers of the API: the references to secrets in `url` and `headers`; `url` is then empty",
             example='{url = {env = "HOOK_URL"}}',
             beside=('url = ""',),
             within_team=True,

@@ -95,7 +95,9 @@ class ChannelEntry(Table):
     ] = None
     digest: Annotated[str, Key("time of day, like 07:00, at which a summary of the last day is sent")] = ""
     quiet: Annotated[str, Key("hours like 22:00-07:00, in which messages are held back")] = ""
-    timezone: Annotated[str, Key("time zone of messages, `digest` and `quiet`; default: UTC")] = ""
+    timezone: Annotated[
+        str, Key("time zone of messages, `digest` and `quiet`; default: UTC, but a message about jobs has their zone")
+    ] = ""
     cluster: Annotated[
         bool | None, Key("whether the channel hears of nodes, disks, clocks and certificates; missing: no change")
     ] = None

@@ -141,8 +141,8 @@ class JobTable(Table):
     every: Annotated[
         str | None,
         Key(
-            "time between slots, 100 ms or more; without `anchor`, they count from 1970-01-01 00:00 at the offset "
-            "that `timezone` had in January 2026",
+            "time between slots, 100 ms or more; without `anchor`, slots are counted from midnight on 1 January "
+            "1970, by the UTC offset that `timezone` had in January 2026",
             section="Schedule",
             example='"90s"',
             duration=True,
@@ -166,8 +166,8 @@ class JobTable(Table):
     done: Annotated[
         bool,
         Key(
-            "with `at`: the slot has had its turn, so a new job does not run it late; an "
-            "[export](file-rules.md#export) writes it",
+            "with `at`: the job has already run, so do not run it late; an [export](file-rules.md#export) writes "
+            "this key",
             section="Schedule",
             example="true",
             beside=("at = 2026-12-01T10:00:00Z",),
@@ -180,7 +180,7 @@ class JobTable(Table):
     anchor: Annotated[
         dt.datetime | None,
         Key(
-            "slots lie at whole multiples of `every` from here",
+            "the instant from which the intervals of `every` are counted",
             section="Schedule",
             example="2026-12-01T00:00:10Z",
             beside=('every = "1m"',),
@@ -494,8 +494,8 @@ class JobTable(Table):
     declared_params: Annotated[
         dict[str, object] | None,
         Key(
-            "the same as tables in `params`, where only the defaults then stand; responses of the API and Python jobs"
-            " have this form",
+            "the declarations of `params`, as answers of the API and Python jobs have them; `params` then has "
+            "only the defaults",
             section="Task",
             example='{day = {choices = ["mon", "tue"]}}',
             form="declared_params",
@@ -540,7 +540,7 @@ class JobTable(Table):
     overlap: Annotated[
         Overlap,
         Key(
-            "what a slot does while an earlier run [is alive](../retries.md#overlap)",
+            "what happens to a slot while an earlier run of the job [is still running](../retries.md#overlap)",
             section="Missed slots and overlap",
             example='"queue_one"',
             within_team=True,
@@ -696,7 +696,7 @@ class JobTable(Table):
     kill_grace: Annotated[
         str,
         Key(
-            "time between TERM and KILL when a run is ended; always ended with all its processes",
+            "when peercron ends a run, its processes get this long between TERM and KILL",
             section="Time limits and guarantees",
             example='"1m"',
             duration=True,
@@ -721,8 +721,8 @@ class JobTable(Table):
     on_disconnect: Annotated[
         OnDisconnect,
         Key(
-            "what a node without the cluster does with an attempt when `lost_after` is over; with `keep` the old run "
-            "may live on beside its successor",
+            "what a node that is cut off does with an attempt when `lost_after` is over; with `keep`, the attempt"
+            " may run on beside the next one",
             section="Time limits and guarantees",
             example='"keep"',
             within_team=True,
@@ -775,7 +775,7 @@ class JobTable(Table):
     failback: Annotated[
         Failback | None,
         Key(
-            "when a standby job returns to an earlier node",
+            "when a standby job moves back to a recovered node that comes earlier in `nodes`",
             section="Nodes",
             example='"manual"',
             beside=('mode = "standby"',),
@@ -788,7 +788,7 @@ class JobTable(Table):
     failback_after: Annotated[
         str | None,
         Key(
-            "how long an earlier node must have been healthy before a standby job returns to it",
+            "how long a recovered node must have been healthy before a standby job moves back to it",
             section="Nodes",
             example='"5m"',
             beside=('mode = "standby"',),
@@ -834,7 +834,7 @@ class JobTable(Table):
     ping_reference: Annotated[
         dict[str, object] | None,
         Key(
-            "the same as a reference in `ping`; responses of the API have this form",
+            "only in answers of the API: the reference to a secret that was given as `ping`",
             section="Alerts",
             example='{env = "PING_URL"}',
             type_text="reference",
@@ -966,7 +966,7 @@ class JobTable(Table):
     losers: Annotated[
         Losers | None,
         Key(
-            "in mode `contend`: what the other nodes do after one has succeeded",
+            "in mode `contend`: what the waiting nodes do after one node has succeeded",
             section="Nodes",
             example='"skip"',
             beside=('mode = "contend"',),

@@ -1,7 +1,9 @@
-"""Finds the name of the time zone in which cron runs on this host."""
+"""Finds the time zone of this host: the one in which cron runs, and the one of a command's local times."""
 
 from __future__ import annotations
 
+import os
+import time
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from importlib.resources import files
@@ -11,6 +13,7 @@ from zoneinfo import ZoneInfo
 from peercron.core.schedule.zones import zone_named
 from peercron.errors import ConfigError, Problem
 from peercron.first_use import dataclass
+from peercron.system.text.time_zones import Zone, named_zone
 
 _ZONEINFO = "zoneinfo"
 _UTC_NAMES = ("Etc/UTC", "Etc/UCT", "Etc/Universal", "Etc/Zulu", "UCT", "Universal", "Zulu", "UTC0")
@@ -113,3 +116,18 @@ def _bytes_of(path: Path) -> bytes | None:
         return path.read_bytes()
     except OSError:
         return None
+
+
+def zone_of_host() -> Zone:
+    """Return the zone of this host's local time, as `date` has it: the variable TZ overrides /etc/localtime."""
+    name = timezone_of_variable(os.environ)
+    if name is None and os.name == "posix" and os.environ.get("TZ") in (None, "/etc/localtime", ":/etc/localtime"):
+        try:
+            name = host_timezone({}).name
+        except ConfigError:
+            name = None
+    if name is not None:
+        return named_zone(name)
+    if not time.timezone and not time.daylight:
+        return named_zone("UTC")
+    return Zone("/".join(dict.fromkeys(time.tzname)), None)

@@ -17,7 +17,7 @@ from peercron.cli.cluster.demo import scenario
 from peercron.cli.cluster.demo.check import LedgerCheck, SampleJob
 from peercron.cli.cluster.demo.jobs import FAILING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
 from peercron.cli.cluster.demo.nodes import FIRST_HTTP_PORT, FIRST_PEER_PORT, DemoNode, NodeEnded, make_nodes
-from peercron.cli.cluster.demo.output import attempt_line
+from peercron.cli.cluster.demo.output import Excerpt, attempt_line
 from peercron.cli.cluster.demo.scenario import Scenario
 from peercron.cli.errors import FAILED
 from peercron.cli.root import cli
@@ -244,6 +244,20 @@ def test_only_the_planned_errors_are_called_on_purpose(key: str, state: str, out
     attempt = {"n": 1, "node": "n1", "state": state, "reason": "why", "started_at": "1970-01-01T00:00:01Z"}
     run = {"job": key, "slot": 1_000, "attempts": [attempt], "output_tail": output}
     assert attempt_line(run, attempt, in_shop=True).partition(" ms  ")[2] == end
+
+
+def test_the_excerpt_has_three_runs_after_each_event_and_each_real_trouble() -> None:
+    excerpt = Excerpt()
+
+    def takes(job: str, *states: str, slot: int = 0) -> bool:
+        attempts: Any = [{"state": state} for state in states]
+        return excerpt.takes({"job": job, "slot": slot, "attempts": attempts}, attempts[-1])
+
+    assert [takes("default/hello", "succeeded") for _ in range(4)] == [True, True, True, False]
+    excerpt.begin_again(2)
+    assert [takes("default/hello", "succeeded", slot=n) for n in range(1, 6)] == [False, True, True, True, False]
+    assert [takes("default/cron", "succeeded"), takes("billing/charge", "failed")] == [False, False]
+    assert [takes("default/cron", "failed"), takes("default/report", "lost", "succeeded")] == [True, True]
 
 
 def test_a_takeover_is_timed_from_the_signal_and_without_the_exit(monkeypatch: pytest.MonkeyPatch) -> None:

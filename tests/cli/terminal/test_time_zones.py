@@ -7,8 +7,9 @@ import shlex
 
 import pytest
 
-from peercron.cli.terminal.time_zones import named_zone, zone_of_host
 from peercron.clock import SystemClock
+from peercron.system.host.timezone import zone_of_host
+from peercron.system.text.time_zones import named_zone
 from tests.cli.conftest import Shell
 from tests.cli.terminal.test_commands_fit import COMMANDS, JOB, NAME
 from tests.cli.terminal.test_commands_fit import run_id as run_id
@@ -25,7 +26,6 @@ CHANGES = (
     f"job pause {JOB} dated --until 2027-02-01",
     "pause --until 2027-02-01",
     "alert silence once --for 2h",
-    "plan -f {jobs}",
     "snapshot save {jobs}.snapshot",
     f"flow retry {JOB} --dry-run",
     "job show dated",
@@ -49,10 +49,6 @@ def zones_in(output: str) -> tuple[set[str], bool]:
 def test_each_output_has_one_zone_and_names_it(shell: Shell, run_id, tmp_path, monkeypatch):
     monkeypatch.setattr(SystemClock, "wall_ms", lambda _: NOW_MS)
     jobs = tmp_path / "jobs.toml"
-    jobs.write_text(
-        '[[jobs]]\nname = "a"\nschedule = "0 2 * * *"\ntimezone = "Europe/Berlin"\nshell = ":"\n'
-        '[[jobs]]\nname = "b"\nat = "2020-01-01T00:00:00Z"\nshell = ":"\n'
-    )
     wrong, with_times = {}, 0
     for command in (*CHANGES, *COMMANDS, "token create t --scope admin --expires 1h"):
         words = shlex.split(command.format(run=run_id, jobs=jobs))
@@ -67,6 +63,45 @@ def test_each_output_has_one_zone_and_names_it(shell: Shell, run_id, tmp_path, m
             wrong[command] = output
     assert not wrong, "\n".join(f"$ {command}\n{output}" for command, output in wrong.items())
     assert with_times > 30
+
+
+@pytest.mark.parametrize("command", ["plan", "apply"])
+def test_each_job_of_a_file_is_described_in_one_zone(shell: Shell, command):
+    jobs = (
+        '[[jobs]]\nname = "a"\nschedule = "0 2 * * *"\ntimezone = "Europe/Berlin"\nshell = ":"\n'
+        '[[jobs]]\nname = "b"\nschedule = "0 2 * * *"\nshell = ":"\n'
+        '[[jobs]]\nname = "c"\nat = "2020-01-01T00:00:00Z"\nshell = ":"\n'
+    )
+    berlin, utc, once = shell.ok(command, "-f", "-", stdin=jobs, TZ=HOST).split("+ ")[1:]
+    assert re.search(rf"runs at 02:00 \({OF_JOB}\); next: \S+ 02:00, .* 02:00 {OF_JOB}\n", berlin)
+    assert re.search(r"runs at 02:00 \(UTC\); next: \S+ 02:00, .* 02:00 UTC\n", utc)
+    assert (f"2020-01-01 05:30:00 {HOST}" in once, "UTC" in once) == (True, False)
+
+
+def test_job_next_prints_each_time_once(shell: Shell):
+    shell.ok("job", "add", "a", "--schedule", "30 4 * * *", "--tz", OF_JOB, "--shell", "true")
+    assert shell.ok("job", "next", "a", "-n", "2", TZ=HOST).count("04:30") == 2
+
+
+@pytest.mark.parametrize(
+    ("flags", "host", "is_noted"),
+    [
+        ("--schedule '0 9 * * *'", "Asia/Tokyo", True),
+        ("--schedule '0 9 * * *'", "Europe/London", True),
+        ("--schedule '*/5 * * * mon'", "Asia/Tokyo", True),
+        ("--schedule @hourly --schedule @daily", "Asia/Tokyo", True),
+        ("--schedule @hourly", HOST, True),
+        ("--schedule @hourly", "Asia/Tokyo", False),
+        ("--schedule '0 9 * * *'", "UTC", False),
+        ("--schedule '0 9 * * *'", "Africa/Abidjan", False),
+        ("--schedule '0 9 * * *' --tz UTC", "Asia/Tokyo", False),
+        ("--schedule '0 9 * * *' --tz Asia/Tokyo", "Asia/Tokyo", False),
+        ("--at '2030-01-01 09:00'", "Asia/Tokyo", False),
+    ],
+)
+def test_job_add_says_if_the_hosts_zone_would_give_other_slots(shell: Shell, flags, host, is_noted):
+    output = shell.ok("job", "add", "a", *shlex.split(flags), "--shell", "true", TZ=host)
+    assert (f"the schedule is in UTC, but this machine is in {host}" in output) is is_noted
 
 
 def test_output_for_programs_is_the_same_in_all_zones(shell: Shell, run_id):
@@ -122,6 +157,7 @@ def test_only_columns_of_instants_name_the_zone(shell: Shell):
     shell.ok("job", "add", "once", "--at", "2027-02-01", "--shell", "true")
     shell.ok("job", "add", "nightly", "--schedule", "0 2 * * *", "--shell", "true")
     assert "SCHEDULE  " in shell.ok("job", "list", TZ=HOST)
+    assert ["0 2 * * *  UTC" in shell.ok("job", "list", TZ=zone) for zone in (HOST, "UTC")] == [True, False]
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from peercron.cli.options import duration
+from peercron.cli.options import duration, options_of
 from peercron.system.host.systems import require_linux
 
 #: Maximum number of nodes. It is low, because each node is a real process, and a larger demo would show nothing new.
@@ -26,12 +26,14 @@ Examples:
 )
 @click.option("--json", "as_json", is_flag=True, help="Print only a JSON summary to stdout, all else to stderr.")
 @click.option("--keep", is_flag=True, help="Keep the data directories and logs of the nodes.")
-def demo(nodes: int, for_s: float | None, kill_at_s: float | None, as_json: bool, keep: bool) -> int:
+@click.option("-v", "--verbose", is_flag=True, help="Print every run, as --json does.")
+def demo(nodes: int, for_s: float | None, kill_at_s: float | None, as_json: bool, keep: bool, verbose: bool) -> int:
     """Run a cluster with sample jobs on this machine.
 
-    The demo prints every run. If you kill a node, the demo restarts it after 8 s. At the end the demo checks the
-    cluster's ledger. The exit code is 0 only if the ledger has every slot exactly once. Some sample jobs fail
-    on purpose, so that the dashboard has problems to show; they do not change the exit code.
+    The demo prints a few runs at its start, and after a node was killed or restarted. If you kill a node, the demo
+    restarts it after 8 s. At the end it checks the cluster's record of planned starts, the ledger. The exit code is 0
+    only if the ledger has each of them exactly once. Some sample jobs fail on purpose, so that the dashboard has
+    problems to show; they do not change the exit code.
     """
     require_linux("peercron demo")
     if kill_at_s is not None and nodes < NODES_TO_SURVIVE:
@@ -44,4 +46,5 @@ def demo(nodes: int, for_s: float | None, kill_at_s: float | None, as_json: bool
         raise click.BadParameter("must be less than --for", param_hint="--kill-leader-at")
     from peercron.cli.cluster.demo.scenario import Scenario
 
-    return Scenario(nodes=nodes, for_s=for_s, kill_at_s=kill_at_s, as_json=as_json, keep=keep).run()
+    verbose = verbose or as_json or bool(options_of().verbose)
+    return Scenario(nodes=nodes, for_s=for_s, kill_at_s=kill_at_s, as_json=as_json, keep=keep, verbose=verbose).run()

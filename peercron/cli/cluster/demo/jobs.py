@@ -16,6 +16,8 @@ COMMON = {"owner": "demo", "overlap": "allow", "misfire": {"policy": "all", "max
 DATABASE = "billing.db"
 #: The demo runs these jobs once at its start, so the dashboard need not wait for their first slots.
 RUN_AT_START = ("etl/orders", "billing/charge", "billing/invoice", "shop/reindex")
+#: The demo prints a few runs of this job, to show that the work goes on.
+SHOWN = "default/hello"
 #: A run of this job moves at once when the demo kills its node.
 MOVING = "default/report"
 #: Job -> the exception with which it fails on purpose.

@@ -1,12 +1,13 @@
-"""Formats the runs of a demo for its output."""
+"""Chooses and formats the runs of a demo for its output."""
 
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from peercron.cli.cluster.demo.jobs import FAILING
+from peercron.cli.cluster.demo.jobs import FAILING, SHOWN
 from peercron.cli.output import short_name
 from peercron.core.terminal_text import last_shown_line, shown_line
 from peercron.units import parse_instant_ms
@@ -17,6 +18,31 @@ if TYPE_CHECKING:
 
 #: The shop's programs begin each line with the time and a level, as in "07:30:00 DONE ".
 _SHOP_PREFIX = re.compile(r"^[\d:]{8} [A-Z]{4} ")
+
+#: So many runs in a row show that the work goes on.
+RUNS_SHOWN = 3
+
+
+@dataclass(slots=True)
+class Excerpt:
+    """Chooses the attempts to print without -v: a few after each event, and those that tell of a real trouble."""
+
+    since_ms: int = 0
+    left: int = RUNS_SHOWN
+
+    def begin_again(self, now_ms: int) -> None:
+        """Show the next runs, because a node was killed or restarted."""
+        self.since_ms, self.left = now_ms, RUNS_SHOWN
+
+    def takes(self, run: RunView, attempt: AttemptView) -> bool:
+        """Return whether to print an attempt that has ended."""
+        if any(each["state"] == "lost" for each in run["attempts"]):
+            return True
+        if attempt["state"] in ("failed", "timed_out"):
+            return run["job"] not in FAILING
+        is_taken = run["job"] == SHOWN and run["slot"] >= self.since_ms and self.left > 0
+        self.left -= is_taken
+        return is_taken
 
 
 def start_of(attempt: AttemptView) -> str:

@@ -23,21 +23,21 @@ import click
 from peercron.cli.cluster.demo.check import LedgerCheck, SampleJob
 from peercron.cli.cluster.demo.jobs import FAILING, MOVING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
 from peercron.cli.cluster.demo.nodes import DemoNode, NodeEnded, ended_on_exit, make_nodes, move_to_free_ports
-from peercron.cli.cluster.demo.output import attempt_line, local_time, start_of
+from peercron.cli.cluster.demo.output import Excerpt, attempt_line, local_time, start_of
 from peercron.cli.errors import FAILED, OK
-from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.client import Connection
 from peercron.clock import SystemClock
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
 from peercron.errors import Refused
 from peercron.system.host.file_status import exists
+from peercron.system.host.timezone import zone_of_host
 from peercron.units import parse_instant_ms
 from peercron.version import __version__
 
 if TYPE_CHECKING:
     from peercron.formats.api.cluster import Status
     from peercron.formats.api.jobs import JobList, JobView, Ledger
-    from peercron.formats.api.runs import RunList, RunView
+    from peercron.formats.api.runs import AttemptView, RunList, RunView
 
 #: How long to wait until all nodes are ready, or until there is a new leader.
 START_S = 60.0
@@ -70,18 +70,20 @@ class Takeover:
 
 @dataclass(slots=True)
 class Scenario:
-    """One demo from start to end. The first five fields are the options of `peercron demo`."""
+    """One demo from start to end. The first six fields are the options of `peercron demo`."""
 
     nodes: int
     for_s: float | None
     kill_at_s: float | None
     as_json: bool
     keep: bool
+    verbose: bool = False
     clock: SystemClock = field(default_factory=SystemClock)
     demo_nodes: list[DemoNode] = field(default_factory=list)
     takeovers: list[Takeover] = field(default_factory=list)
-    #: (run id, attempt number) of each attempt that has been printed.
-    printed: set[tuple[str, int]] = field(default_factory=set)
+    excerpt: Excerpt = field(default_factory=Excerpt)
+    #: (run id, attempt number) of each attempt whose end the demo has seen.
+    seen: set[tuple[str, int]] = field(default_factory=set)
     #: Killed nodes by name, each with the monotonic time at which the demo restarts it.
     restart_at_s: dict[str, float] = field(default_factory=dict)
     #: The keys of the shop's jobs.
@@ -172,20 +174,17 @@ class Scenario:
 
     def _print_commands(self, jobs: list[SampleJob]) -> None:
         """Print commands that the user can try in another terminal."""
-        self._print(f"jobs   {', '.join(job.name for job in jobs if not job.in_shop)}")
-        namespaces = ", ".join(sorted({key.partition("/")[0] for key in self.shop}))
-        self._print(f"       and {len(self.shop)} of a shop, in the namespaces {namespaces}")
-        self._print(f"       {ON_PURPOSE}")
+        self._print(f"{len(jobs)} sample jobs run; {ON_PURPOSE}")
         first = self.demo_nodes[0]
         address = "" if first.url.endswith(":8400") else f"--addr {first.url} "
         program = Path(sys.executable).with_name("peercron")
         command = str(program) if exists(program) else f"{sys.executable} -m peercron"
         self._print(f"open {first.url}/ in a browser, or try these commands in a second terminal:")
         add, repair = "job add hi --every 3s --shell 'echo hi'", "job rollback billing/charge 1"
-        for args in ("status", "job list", "job logs -f hello", add, repair):
+        for args in ("status", "job list", *["job logs -f hello", add, repair] * self.verbose):
             self._print(f"  {command} {address}{args}")
-        self._print(f"times are in {zone_of_host().name}")
-        self._print(f"end with Ctrl-C{'' if self.for_s is None else f', or wait {self.for_s:g} s'}")
+        wait = "" if self.for_s is None else f", or wait {self.for_s:g} s"
+        self._print(f"times are in {zone_of_host().name}; end with Ctrl-C{wait}")
         self._print()
 
     # Methods that show the runs, kill the leader, and restart killed nodes.
@@ -212,6 +211,7 @@ class Scenario:
                 node.check()
             self.restart_at_s[node.name] = self.clock.monotonic() + DOWN_S
             self._print(f"{self._now()}  {node.name} was killed, and restarts in {DOWN_S:g} s")
+            self.excerpt.begin_again(self.clock.wall_ms())
 
     def _restart_killed(self, now_s: float) -> None:
         """Restart each killed node whose restart is due."""
@@ -220,6 +220,7 @@ class Scenario:
                 del self.restart_at_s[node.name]
                 node.start()
                 self._print(f"{self._now()}  {node.name} is restarted")
+                self.excerpt.begin_again(self.clock.wall_ms())
 
     def _kill_leader(self, restart_at_s: float) -> None:
         """Kill the leader, and wait until there is another one."""
@@ -230,6 +231,7 @@ class Scenario:
         self._print(f"{self._now()}  killing {killed.name}, the leader of term {before['term']} (kill -9)")
         killed_s = self.clock.monotonic()
         killed.kill()
+        self.excerpt.begin_again(self.clock.wall_ms())
         self.restart_at_s[killed.name] = restart_at_s
         others = [node for node in self.demo_nodes if node.alive and node is not killed]
         led: list[Status] = []
@@ -257,7 +259,7 @@ class Scenario:
                     return
 
     def _print_attempts(self) -> None:
-        """Print a line for each attempt that has ended since the last call."""
+        """Print the attempts that have ended since the last call."""
         for node in self.demo_nodes:
             answer: RunList | None = node.get("/v1/runs?limit=200&consistency=stale") if node.alive else None
             if answer is not None:
@@ -267,9 +269,16 @@ class Scenario:
         attempts = [(run, attempt) for run in answer["runs"] for attempt in run["attempts"]]
         for run, attempt in sorted(attempts, key=lambda pair: start_of(pair[1])):
             key = (run["id"], attempt["n"])
-            if attempt["finished_at"] is not None and key not in self.printed:
-                self.printed.add(key)
-                self._print(attempt_line(run, attempt, in_shop=run["job"] in self.shop))
+            if attempt["finished_at"] is not None and key not in self.seen:
+                self.seen.add(key)
+                self._print_attempt(run, attempt)
+
+    def _print_attempt(self, run: RunView, attempt: AttemptView) -> None:
+        left = self.excerpt.left
+        if self.verbose or self.excerpt.takes(run, attempt):
+            self._print(attempt_line(run, attempt, in_shop=run["job"] in self.shop))
+        if left and not self.excerpt.left:
+            self._print("..." if self.excerpt.since_ms else "... and so on; the dashboard and -v show every run")
 
     # Methods for the end of the demo: they check the ledger and print the result.
 
@@ -290,7 +299,7 @@ class Scenario:
         if not self._becomes_true(lambda: not self._active_runs(jobs), FINISH_S):
             check.add_unfinished(self._active_runs(jobs))
         self._print_attempts()
-        check.repeated_runs |= {run_id for run_id, number in self.printed if number > 1}
+        check.repeated_runs |= {run_id for run_id, number in self.seen if number > 1}
         created_ms = max(parse_instant_ms(job["created_at"]) for job in before.values())
         for job in (job for job in jobs if "after" not in job.definition):
             ledger: Ledger = self._connection().request("GET", f"{_path(job.key)}/ledger").json

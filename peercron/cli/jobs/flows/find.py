@@ -15,9 +15,9 @@ from peercron.cli.options import Options
 from peercron.cli.output import short_name
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import flow_path, job_path
-from peercron.cli.terminal.time_zones import Zone, named_zone
 from peercron.errors import Refused
 from peercron.system.text.instant_parser import parse_period
+from peercron.system.text.time_zones import Zone, named_zone
 
 if TYPE_CHECKING:
     from peercron.formats.api.flows import FlowView

@@ -73,7 +73,7 @@ Examples:
     "timezone",
     default="",
     metavar="ZONE",
-    help="Time zone of messages, --digest and --quiet-hours.  [default: UTC]",
+    help="Time zone of messages, --digest and --quiet-hours.  [default: UTC; a message about jobs has their time zone]",
 )
 @common()
 def set_channel(

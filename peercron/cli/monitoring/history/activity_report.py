@@ -15,8 +15,8 @@ from peercron.cli.monitoring.problems import WORDS_WIDTH_MIN, kind_text
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import Column, in_zone, print_message, print_record, print_rows, print_table, short_name
 from peercron.cli.terminal.job_output import plain_reason
-from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.errors import PeercronError
+from peercron.system.host.timezone import zone_of_host
 from peercron.units import counted
 from peercron.views.outcome_counts import ended_counts
 from peercron.views.repair_texts import repair_text

@@ -18,7 +18,7 @@ from peercron.cli.monitoring.top.job_list import HELP, HINTS, LAST_HINTS, JobLis
 from peercron.cli.output import Column, R, in_zone, relative_time, short_duration, short_name, style_of
 from peercron.cli.terminal.lines import width_of, wrap
 from peercron.cli.terminal.tables import Line, lay_out
-from peercron.cli.terminal.time_zones import zone_of_host
+from peercron.system.host.timezone import zone_of_host
 from peercron.system.redaction.credentials import shown_address
 from peercron.system.text.control_characters import printable
 from peercron.units import counted, parse_instant_ms

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
 from typing import Final
 
 from peercron.core.schedule.zones import zone_named
-from peercron.errors import ConfigError
-from peercron.system.host.timezone import host_timezone, timezone_of_variable
 
 #: An instant in a sentence of a node, with an offset or the name of a zone. The first two alternatives match what must
 #: stay as it is: quoted code, and a value that is quoted, belongs to an option or a key, or is an example.
@@ -83,20 +80,3 @@ def named_zone(name: str) -> Zone:
     """Return the zone with this IANA name. An empty or unknown name gives UTC."""
     rules = zone_named(name)
     return Zone("UTC", UTC) if rules is None else Zone(name, rules)
-
-
-def zone_of_host() -> Zone:
-    """Return the zone of this host's local time, as `date` has it: the variable TZ overrides /etc/localtime."""
-    name = timezone_of_variable(os.environ)
-    if name is None and os.name == "posix" and os.environ.get("TZ") in (None, "/etc/localtime", ":/etc/localtime"):
-        try:
-            name = host_timezone({}).name
-        except ConfigError:
-            name = None
-    if name is not None:
-        return named_zone(name)
-    import time
-
-    if not time.timezone and not time.daylight:
-        return named_zone("UTC")
-    return Zone("/".join(dict.fromkeys(time.tzname)), None)
