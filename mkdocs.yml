@@ -40,6 +40,7 @@ nav:
   - Start:
       - index.md
       - tutorial.md
+      - from-cron.md
       - concepts.md
       - is-it-for-you.md
   - Write jobs:
@@ -49,6 +50,7 @@ nav:
       - retries.md
       - triggers.md
       - flows.md
+      - joins.md
       - work-control.md
       - repairs.md
       - logs.md
@@ -62,15 +64,14 @@ nav:
   - Python:
       - python.md
       - calls.md
-      - applications.md
       - python-tests.md
       - django.md
       - fastapi.md
       - replicas.md
+      - from-apscheduler.md
+      - from-celery-beat.md
   - Operate:
       - install.md
-      - production.md
-      - packages.md
       - docker.md
       - kubernetes.md
       - access.md
@@ -82,13 +83,8 @@ nav:
       - dashboard.md
       - monitoring.md
       - troubleshooting.md
-      - backups.md
       - recovery.md
       - upgrade.md
-  - Move here:
-      - from-cron.md
-      - from-apscheduler.md
-      - from-celery-beat.md
   - Reference:
       - reference.md
       - reference/job-keys.md
@@ -97,7 +93,6 @@ nav:
       - Exact rules:
           - reference/schedule-rules.md
           - reference/run-rules.md
-          - reference/watch-rules.md
           - reference/http-job-rules.md
           - reference/output-rules.md
           - reference/file-rules.md
@@ -107,12 +102,9 @@ nav:
           - reference/coordination-rules.md
           - reference/alert-rules.md
           - reference/team-rules.md
-          - reference/team-lists.md
           - reference/application-rules.md
       - Exact rules of clusters:
-          - Overview: reference/cluster-rules.md
           - reference/service-rules.md
-          - reference/address-rules.md
           - reference/access-rules.md
           - reference/tls-rules.md
           - reference/member-rules.md
@@ -123,7 +115,6 @@ nav:
       - reference/settings.md
       - HTTP: reference/http.md
       - reference/metrics.md
-      - python-reference.md
       - Python API: reference/python-api.md
       - benchmarks.md
       - benchmark-programs.md

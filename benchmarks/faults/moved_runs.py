@@ -1,4 +1,4 @@
-"""Kills a node that has young runs, and measures when each of them starts on another node."""
+"""Kills a node whose runs have just begun, and measures when each of them starts on another node."""
 
 from __future__ import annotations
 

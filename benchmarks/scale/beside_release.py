@@ -72,7 +72,7 @@ MOVES = {
     "a standby takes over, ms": {"mode": "standby"},
     'a run with lost_after = "0s" moves, ms': {"lost_after": "0s"},
 }
-SLOW_MOVES = {"a young run with defaults moves, ms": {}}
+SLOW_MOVES = {"a new run with defaults moves, ms": {}}
 #: Only this many trials have SLOW_MOVES, which take half a minute.
 SLOW_TRIALS = 2
 

@@ -100,7 +100,7 @@ def _five_figures(figures: Figures) -> str:
             f"{median(killed):.0f} ms (median), {percentile(killed, 95):.0f} ms (95th percentile) if its process is"
             f" killed; {median(hung):.0f} ms (median) if its machine hangs or is dead"
         ),
-        "[Runs under troubles](#beside-cron)": (
+        "[Runs under stalls and outages](#beside-cron)": (
             f"{unfinished:,} lost and {repeated:,} started twice, of {finished:,} that cron finished"
         ),
         "[Lateness of a start](#lateness-of-a-start)": (
@@ -111,7 +111,7 @@ def _five_figures(figures: Figures) -> str:
             for label, trials in bursts.items()
         ),
         "[An idle node](#beside-the-release-before)": (
-            f"{idle['idle node with its guardian, MiB resident']} MiB with its guardian process;"
+            f"{idle['idle node with its guardian, MiB resident']} MiB for both of its processes;"
             f" {idle['idle follower, % of a core']} % of a core, or {idle['idle leader, % of a core']} % as the leader"
         ),
     }
@@ -121,11 +121,11 @@ def _five_figures(figures: Figures) -> str:
 def _move_and_rate(figures: Figures) -> str:
     usual, at_once = (
         number(median(figures["release-death"][title]["this"]) / 1e3)
-        for title in ("a young run with defaults moves, ms", 'a run with lost_after = "0s" moves, ms')
+        for title in ("a new run with defaults moves, ms", 'a run with lost_after = "0s" moves, ms')
     )
     steady = figures["steady-command"]
     return (
-        f'A young run whose node is killed starts elsewhere after {usual} s, or {at_once} s with `lost_after = "0s"`.'
+        f'A run whose node is killed at its start moves after {usual} s, or {at_once} s with `lost_after = "0s"`.'
         f" With {steady['due']:,} commands due each second, three nodes start {steady['started']:,.0f} a second."
     )
 
@@ -280,7 +280,7 @@ def render(results: Mapping[str, Result]) -> str:
 
 
 def into_readme(readme: str, results: Mapping[str, Result]) -> str:
-    """Return the README with some blocks of the page between its two marks. Raises BenchmarkFailed without these."""
+    """Return the README with the five main figures between its two marks. Raises BenchmarkFailed without these."""
     head, _, rest = readme.partition(README_BEGIN)
     _, end, tail = rest.partition(README_END)
     if not end:
@@ -289,5 +289,5 @@ def into_readme(readme: str, results: Mapping[str, Result]) -> str:
             " add them, and use --render"
         )
     figures = {name: each.figures for name, each in results.items()}
-    text = _joined([README_BEGIN, _five_figures(figures), _move_and_rate(figures), _cron_table(figures)])
+    text = _joined([README_BEGIN, _five_figures(figures)])
     return f"{head}{text.replace('](#', '](docs/benchmarks.md#')}\n{end}{tail}"

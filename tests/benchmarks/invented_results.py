@@ -21,7 +21,7 @@ FIGURES = {
     "release-http": _halved(1.0, "calls"),
     "release-burst": {"elections": {"before": [0], "this": [2], "ratio": None}},
     "release-failover": _halved(30.0, "write gap"),
-    "release-death": _halved(1500.0, "a young run with defaults moves, ms", 'a run with lost_after = "0s" moves, ms'),
+    "release-death": _halved(1500.0, "a new run with defaults moves, ms", 'a run with lost_after = "0s" moves, ms'),
     "release-lateness": _halved(20.0, "lateness"),
     "release-weight": _halved(40.0, "memory"),
     "release-idle": _halved(

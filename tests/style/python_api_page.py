@@ -18,8 +18,8 @@ from peercron.jobs.functions import CallableClass
 _INTRODUCTION = """\
 # Python API
 
-The signatures of the decorators, the node, the clients and the tools for tests. [Python jobs](../python.md) and the
-[Python reference](../python-reference.md) have examples. `SyncClient` has the methods of `Client` without `await`.
+The signatures of the decorators, the node, the clients and the tools for tests. [Python jobs](../python.md) has
+examples. `SyncClient` has the methods of `Client` without `await`.
 """
 #: What a program calls it -> the function or class.
 NAMES: dict[str, Any] = {

@@ -81,8 +81,8 @@ def _arguments(words: list[str]) -> list[str] | None:
 
 
 def set_up_commands() -> dict[str, str]:
-    """Return first line -> other lines, for each code block of the README that creates a virtual environment."""
-    blocks = [block.text.strip() for block in code_blocks("README.md", "sh") if "python3 -m venv" in block.text]
+    """Return first line -> other lines, for each code block of the README that creates the checkout's `.venv`."""
+    blocks = [block.text.strip() for block in code_blocks("README.md", "sh") if "-m venv .venv" in block.text]
     return {block.splitlines()[0]: "\n".join(block.splitlines()[1:]) for block in blocks}
 
 

@@ -1,4 +1,4 @@
-"""The section "Three hosts" of the README works as written on hosts that are set up like Debian and Ubuntu.
+"""The section "Three hosts" of docs/install.md works as written on hosts that are set up like Debian and Ubuntu.
 
 Their /etc/hosts maps the host's own name to 127.0.1.1.
 """
@@ -25,7 +25,7 @@ pytestmark = [
     pytest.mark.timeout(90),
 ]
 
-(SECTION,) = [block.text for block in code_blocks("README.md", "sh") if "--peers a:7400" in block.text]
+(SECTION,) = [block.text for block in code_blocks("docs/install.md", "sh") if "--peers a:7400" in block.text]
 NAMES = "abc"
 
 
@@ -57,10 +57,6 @@ def listening(host: Host) -> set[str]:
     command = [*namespace_command(host.namespace), "ss", "-Hltn"]
     lines = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
     return {line.split()[3] for line in lines}
-
-
-def test_the_page_on_installing_has_the_same_commands() -> None:
-    assert SECTION in [block.text for block in code_blocks("docs/install.md", "sh")]
 
 
 def test_the_section_three_hosts_works_as_written(network: Network, tmp_path: Path) -> None:
