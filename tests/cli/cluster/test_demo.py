@@ -246,7 +246,7 @@ def test_only_the_planned_errors_are_called_on_purpose(key: str, state: str, out
     assert attempt_line(run, attempt, in_shop=True).partition(" ms  ")[2] == end
 
 
-def test_the_excerpt_has_three_runs_after_each_event_and_each_real_trouble() -> None:
+def test_the_excerpt_has_three_runs_after_each_event_the_run_that_moves_and_unplanned_failures() -> None:
     excerpt = Excerpt()
 
     def takes(job: str, *states: str, slot: int = 0) -> bool:
@@ -257,6 +257,7 @@ def test_the_excerpt_has_three_runs_after_each_event_and_each_real_trouble() -> 
     excerpt.begin_again(2)
     assert [takes("default/hello", "succeeded", slot=n) for n in range(1, 6)] == [False, True, True, True, False]
     assert [takes("default/cron", "succeeded"), takes("billing/charge", "failed")] == [False, False]
+    assert not takes("shop/reindex", "lost")
     assert [takes("default/cron", "failed"), takes("default/report", "lost", "succeeded")] == [True, True]
 
 

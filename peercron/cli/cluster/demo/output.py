@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from peercron.cli.cluster.demo.jobs import FAILING, SHOWN
+from peercron.cli.cluster.demo.jobs import FAILING, MOVING, SHOWN
 from peercron.cli.output import short_name
 from peercron.core.terminal_text import last_shown_line, shown_line
 from peercron.units import parse_instant_ms
@@ -25,7 +25,7 @@ RUNS_SHOWN = 3
 
 @dataclass(slots=True)
 class Excerpt:
-    """Chooses the attempts to print without -v: a few after each event, and those that tell of a real trouble."""
+    """Chooses the attempts to print without -v: a few after each event, the run that moves, and unplanned failures."""
 
     since_ms: int = 0
     left: int = RUNS_SHOWN
@@ -36,7 +36,7 @@ class Excerpt:
 
     def takes(self, run: RunView, attempt: AttemptView) -> bool:
         """Return whether to print an attempt that has ended."""
-        if any(each["state"] == "lost" for each in run["attempts"]):
+        if run["job"] == MOVING and any(each["state"] == "lost" for each in run["attempts"]):
             return True
         if attempt["state"] in ("failed", "timed_out"):
             return run["job"] not in FAILING
