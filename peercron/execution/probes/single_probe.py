@@ -115,9 +115,26 @@ def _pid_file(path: str) -> Result:
 def _name(name: str) -> Result:
     wanted = name.encode()[:PROCESS_NAME_BYTES_MAX]
     for pid in filter(str.isdigit, os.listdir("/proc")):
-        if _name_of(pid) == wanted and _state_of(pid) not in (None, b"Z", b"X"):
+        if _name_of(pid) == wanted and _state_of(pid) not in (None, b"Z", b"X") and _may_be(pid, name.encode()):
             return Result(True, f"process {pid} has the name {name}")
     return Result(False, f"no process has the name {name}")
+
+
+def _may_be(pid: str, name: bytes) -> bool:
+    """Return False if the kernel has truncated the name, and the command line shows a program with another full name.
+
+    The program is the first word, or for a script a later one. A process that has rewritten its command line passes.
+    """
+    if len(name) <= PROCESS_NAME_BYTES_MAX:
+        return True
+    try:
+        with open(f"/proc/{pid}/cmdline", "rb") as file:
+            words = file.read(4_096).split(b"\0")[:-1]
+    except OSError:
+        return False
+    start = name[:PROCESS_NAME_BYTES_MAX]
+    programs = [each for each in map(os.path.basename, words) if each.startswith(start)]
+    return not programs or programs[0] == name or programs[0].startswith((name + b" ", name + b":"))
 
 
 def _name_of(pid: str) -> bytes | None:

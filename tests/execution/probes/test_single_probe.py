@@ -74,19 +74,21 @@ async def test_a_zombie_does_not_count_as_a_process(tmp_path: Path) -> None:
 @pytest.mark.processes
 async def test_a_process_is_found_by_its_name(tmp_path: Path) -> None:
     """The probe finds the process even if the kernel has truncated its name."""
-    name = f"pc{os.getpid()}-long-name"
+    name = f"pc{os.getpid()}-a-rather-long-name"
     program = tmp_path / name
     program.symlink_to("/bin/sleep")
     assert not (await look(ProcessProbe(name=name))).well
     process = await asyncio.create_subprocess_exec(str(program), "60")
     try:
-        # The kernel reports the start of a program a moment before it sets the name of the process.
+        # The kernel reports the start of a program a moment before it sets the name and the arguments of the process.
         for _ in range(1_000):
             well, detail, _ = await look(ProcessProbe(name=name))
-            if well:
+            if well and Path(f"/proc/{process.pid}/cmdline").read_bytes():  # noqa: ASYNC240
                 break
         assert well
         assert str(process.pid) in detail
+        assert (await look(ProcessProbe(name=name[:15]))).well, "the name that `ps` shows"
+        assert not (await look(ProcessProbe(name=f"{name}-2"))).well, "another program with the same first 15 bytes"
     finally:
         process.kill()
         await process.wait()
