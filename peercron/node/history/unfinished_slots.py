@@ -25,7 +25,7 @@ _COUNTS: Final = f"{{0}}.flow <> '{ALONE}' AND NOT ({{0}}.manual AND {{0}}.outco
 _ROWS: Final = (
     "SELECT job, key, uid, slot_ms, name, outcome, reason, flow FROM {} AS bad JOIN jobs ON jobs.id = job"  # noqa: S608
     f" WHERE ended_ms BETWEEN ? AND ? AND outcome <> 0 AND {_COUNTS.format('bad')}"
-    " AND (flow <> '' OR key IN (SELECT value FROM json_each(?)))"
+    " AND (flow <> '' OR started_ms IS NULL AND key IN (SELECT value FROM json_each(?)))"
     " AND NOT EXISTS (SELECT 1 FROM runs AS other WHERE other.job = bad.job AND other.slot_ms = bad.slot_ms"
     f"  AND (other.outcome = 0 OR other.reason = ? AND other.ended_ms >= bad.ended_ms"
     f"  OR other.ended_ms > bad.ended_ms AND {_COUNTS.format('other')}))"
@@ -57,7 +57,8 @@ def unfinished_slots(
 ) -> UnfinishedSlots:
     """Return the steps that ended without success in this period. The last outcome of each slot counts.
 
-    `keys`: the jobs that belong to flows. A slot whose flow never began has no flow in the history.
+    `keys`: the jobs that belong to flows. A slot whose flow never began has no flow in the history, nor has a row
+    that was made from the ledger. But a run that started without a flow was in none: its job got the steps later.
     """
     ids = cache(lambda: dict(columns_of_jobs(connection, "uid", "id")))
 
@@ -76,7 +77,6 @@ def unfinished_slots(
     source = runs_around(connection, since_ms, until_ms, "outcome <> 0")
     rows = connection.execute(_ROWS.format(source), (since_ms, until_ms, json.dumps(keys), str(DISMISSED)))
     for job, key, uid, slot_ms, name, outcome, reason, flow in rows:
-        # A run has no flow if its job got the steps later.
         by_hand = is_by_hand(f"{uid}/{name}" if flow in (OWN_FLOW, "") else flow, slot_ms)
         if outcome not in (_SKIPPED, _CANCELLED):
             failed.update(() if by_hand else (key,))

@@ -1,4 +1,4 @@
-"""A failure stays a problem of a flow only if a schedule has made its slot."""
+"""A failure stays a problem of a flow only if its run was in a flow that a schedule began."""
 
 from __future__ import annotations
 
@@ -18,14 +18,23 @@ def unfinished(folder, **ended):
 
 
 @pytest.mark.parametrize("outcome", ["failed", "timed_out", "lost"])
-def test_a_run_by_hand_that_failed_before_its_job_got_a_step_is_no_failed_flow(tmp_path, outcome):
-    assert unfinished(tmp_path, outcome=outcome, **BY_HAND).failed == set()
+@pytest.mark.parametrize("start", [BY_HAND, BY_HAND | {"started_ms": None}, {}])
+def test_a_run_that_failed_before_its_job_got_a_step_is_no_failed_flow(tmp_path, outcome, start):
+    assert unfinished(tmp_path, outcome=outcome, **start).failed == set()
 
 
-def test_a_run_by_hand_that_was_cancelled_before_its_job_got_a_step_was_not_due(tmp_path):
-    assert [each.by_hand for each in unfinished(tmp_path, outcome="cancelled", **BY_HAND).skipped] == [True]
+@pytest.mark.parametrize("start", [BY_HAND, {}])
+def test_a_run_that_was_cancelled_before_its_job_got_a_step_is_no_unfinished_flow(tmp_path, start):
+    assert unfinished(tmp_path, outcome="cancelled", **start).skipped == []
 
 
-@pytest.mark.parametrize(("outcome", "flow"), [("failed", f"uid-a/{MONDAY}"), ("failed", ""), ("missed", "")])
-def test_a_scheduled_slot_stays_undone_even_if_its_row_names_no_flow(tmp_path, outcome, flow):
-    assert unfinished(tmp_path, outcome=outcome, flow=flow).failed == {"default/a"}
+@pytest.mark.parametrize(
+    "ended",
+    [
+        {"outcome": "failed", "flow": f"uid-a/{MONDAY}"},
+        {"outcome": "failed", "started_ms": None},  # a row from the ledger, which knows neither start nor flow
+        {"outcome": "missed", "started_ms": None},
+    ],
+)
+def test_a_scheduled_slot_stays_undone_if_it_may_have_had_a_flow(tmp_path, ended):
+    assert unfinished(tmp_path, **ended).failed == {"default/a"}
