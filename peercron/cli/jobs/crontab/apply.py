@@ -10,6 +10,7 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Any
 
 from peercron.cli.jobs.commands import all_jobs
+from peercron.cli.jobs.crontab.older_names import with_older_names
 from peercron.cli.jobs.crontab.read import CrontabFile
 from peercron.cli.jobs.crontab.user_notes import notes_on_users
 from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes, print_notes, rows_have_notes
@@ -56,7 +57,7 @@ class Import:
         owners = {row.get("owner", "") for row in existing}
         present, own = {row["key"] for row in existing}, self.options.own_namespace
         self.crontabs = {
-            _lasting_owner(each, owner, owners): _with_older_names(_in_namespace(each, own), present)
+            _lasting_owner(each, owner, owners): with_older_names(_in_namespace(each, own), present)
             for owner, each in self.crontabs.items()
         }
         adoptions = self._adopt(existing, prune=prune)
@@ -247,17 +248,6 @@ def _in_namespace(crontab: CrontabFile, own: str) -> CrontabFile:
         return crontab
     jobs = tuple({"namespace": own} | job for job in crontab.report.jobs)
     return replace(crontab, report=replace(crontab.report, jobs=jobs))
-
-
-def _with_older_names(crontab: CrontabFile, present: Collection[str]) -> CrontabFile:
-    """Give each job the name from an older release's import, if the cluster has a job with that key."""
-    from peercron.cli.jobs.crontab.reimport import key_of
-
-    def named(job: dict[str, Any]) -> dict[str, Any]:
-        older = job | {"name": crontab.report.older_names.get(job["name"], job["name"])}
-        return older if key_of(older) in present and key_of(job) not in present else job
-
-    return replace(crontab, report=replace(crontab.report, jobs=tuple(map(named, crontab.report.jobs))))
 
 
 def _lasting_owner(crontab: CrontabFile, owner: str, owners: Collection[str]) -> str:

@@ -224,20 +224,15 @@ def _read(files: Sequence[str], about: dict[str, Any]) -> list[CrontabFile]:
 
 
 def _print_document(crontabs: dict[str, CrontabFile], *, paused: bool) -> None:
-    """Print the jobs of crontabs, which are given by their owner. With several owners, each job names its own.
-
-    No node is asked for the jobs of earlier imports. With `moved_from`, such a job cannot get a twin under a new name.
-    """
+    """Print the jobs of crontabs, which are given by their owner. With several owners, each job names its own."""
+    from peercron.cli.jobs.crontab.older_names import jobs_to_print
     from peercron.formats.jobspec.jobs_toml import to_toml
 
     options, head = options_of(), {"owner": next(iter(crontabs))} if len(crontabs) == 1 else {}
     jobs = [
-        job
-        | ({"moved_from": older} if (older := each.report.older_names.get(job["name"])) else {})
-        | ({} if head else {"owner": owner})
-        | ({"paused": True} if paused else {})
-        for owner, each in crontabs.items()
-        for job in each.report.jobs
+        job | ({} if head else {"owner": owner}) | ({"paused": True} if paused else {})
+        for owner, of_owner in jobs_to_print(options, crontabs).items()
+        for job in of_owner
     ]
     document = {"version": 1, **head, "jobs": jobs}
     if options.output in ("table", "wide"):

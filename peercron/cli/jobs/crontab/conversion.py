@@ -10,7 +10,7 @@ from hashlib import blake2b
 from typing import Any
 
 from peercron.cli.jobs.crontab.entries import Entry, InvalidLine, Setting, empty_windows_lines, header_lines, read_lines
-from peercron.cli.jobs.crontab.job_names import plain_slug, slug
+from peercron.cli.jobs.crontab.job_names import plain_slug, slugs
 from peercron.cli.jobs.crontab.schedules import read_schedule
 from peercron.cli.jobs.crontab.tasks import CommandText, command_of
 from peercron.core.model.triggers import CronTrigger
@@ -98,8 +98,10 @@ def convert(text: str, options: Options, names: dict[str, int] | None = None) ->
 
     The crontabs of one import share the counts in `names`, so that equal lines in two of them get different names.
     """
-    converter = _Converter(options, names={} if names is None else names)
-    lines = [converter.convert_line(line) for line in read_lines(text, system=options.system)]
+    read = list(read_lines(text, system=options.system))
+    commands = [line.command.strip() for line in read if isinstance(line, Entry)]
+    converter = _Converter(options, slugs(commands), names={} if names is None else names)
+    lines = [converter.convert_line(line) for line in read]
     if text and text[-1] not in "\r\n" and lines and lines[-1].number == text.count("\n") + 1:
         note = "the last line has no line end: Debian's cron refuses such a file"
         result = Result.DIFFERS if lines[-1].result is Result.IMPORTED else lines[-1].result
@@ -113,6 +115,8 @@ class _Converter:
     """Converts lines in order. Remembers the settings, because they apply to all lines below them."""
 
     options: Options
+    #: Command -> the beginning of its job's name.
+    slugs: Mapping[str, str]
     env: dict[str, str] = field(default_factory=dict)
     #: The value of CRON_TZ, which applies to the lines below it.
     timezone: str = ""
@@ -225,7 +229,7 @@ class _Converter:
         command, options = entry.command.strip(), self.options
         source = (options.host, options.user) if options.host else ()
         content = "\n".join((*source, entry.schedule, entry.user, command)).encode("utf-8", "surrogatepass")
-        start, older_start = slug(command), plain_slug(command)
+        start, older_start = self.slugs[command], plain_slug(command)
         end = f"-{blake2b(content, digest_size=3).hexdigest()}"
         count = self.names[start + end] = self.names.get(start + end, 0) + 1
         end += f"-{count}" * (count > 1)

@@ -209,4 +209,5 @@ def _entry(number: int, line: str, *, system: bool, carriage_return: bool) -> En
 
 def _without_end_blanks(command: str) -> str:
     """Remove blanks at the end, but keep a blank that follows a backslash."""
-    return re.sub(r"(?<!\\)\s+\Z", "", command)
+    stripped = command.rstrip()
+    return command[: len(stripped) + stripped.endswith("\\")]
