@@ -15,6 +15,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_JOBS, REPORTED, Notice, NoticeKind, ProblemKind
 from peercron.core.model.triggers import CronTrigger, timezone_of
 from peercron.core.names import short_name
+from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.reasons import coded
 from peercron.core.struct_rows import as_struct
 from peercron.first_use import dataclass
@@ -136,10 +137,14 @@ def message_of(
 def timezone_of_message(state: ClusterState, channel: str, teams: Collection[str], notices: Iterable[Notice]) -> str:
     """Return the one time zone of a message: that of its channel, or else the one that its jobs share, or else UTC.
 
-    `teams`: those of the channel. A job of another namespace does not count, because the channel may not see it.
+    A step has the zone of its flow's first job. `teams`: those of the channel, which may not see other namespaces.
     """
     keys = {notice.problem.subject for notice in notices if notice.problem.kind in OF_JOBS}
-    seen = [key for key in keys if key in state.job_uids and (not teams or key.partition("/")[0] in teams)]
+
+    def is_seen(key: str) -> bool:
+        return key in state.job_uids and (not teams or key.partition("/")[0] in teams)
+
+    seen = filter(is_seen, {first_job(state, key) for key in keys if is_seen(key)})
     triggers = [state.jobs[state.job_uids[key]].definition.trigger for key in seen]
     zones = {timezone_of(each) for each in triggers if isinstance(each, CronTrigger) or timezone_of(each) != "UTC"}
     return state.channels[channel].timezone or (zones.pop() if len(zones) == 1 else "UTC")

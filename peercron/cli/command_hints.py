@@ -8,9 +8,9 @@ from difflib import get_close_matches
 import click
 
 #: Words that other programs use for the same action.
-_SYNONYMS = ({"rm", "remove", "delete", "del"}, {"list", "ls"}, {"add", "create", "new"})
-#: The group whose commands people type without its name, as in `peercron list`.
-_USUAL_GROUP = "job"
+_SYNONYMS = ({"rm", "remove", "delete", "del", "revoke"}, {"list", "ls"}, {"add", "create", "new", "set"})
+#: The groups whose commands people type without the group's name, as in `peercron list`.
+_USUAL_GROUPS = ("job", "crontab")
 
 
 def with_suggestion(error: click.UsageError) -> click.UsageError:
@@ -19,9 +19,10 @@ def with_suggestion(error: click.UsageError) -> click.UsageError:
     if unknown is None or ctx is None or not isinstance(ctx.command, click.Group):
         return error
     names = ctx.command.list_commands(ctx)
-    meant = _same_action(unknown[1], names)
-    if ctx.parent is None and isinstance(group := ctx.command.get_command(ctx, _USUAL_GROUP), click.Group):
-        meant += [f"{_USUAL_GROUP} {name}" for name in _same_action(unknown[1], group.list_commands(ctx))]
+    meant = ["--help"] if unknown[1] == "help" else _same_action(unknown[1], names)
+    for usual in _USUAL_GROUPS if ctx.parent is None else ():
+        if isinstance(group := ctx.command.get_command(ctx, usual), click.Group):
+            meant += [f"{usual} {name}" for name in _same_action(unknown[1], group.list_commands(ctx))]
     similar = sorted(map(repr, meant or get_close_matches(unknown[1], names)))
     if len(similar) > 1:
         return click.UsageError(f"{error.message} (Did you mean one of: {', '.join(similar)}?)", ctx)

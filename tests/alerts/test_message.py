@@ -68,6 +68,13 @@ def test_a_message_has_one_time_zone(of_channel, of_jobs, teams, expected) -> No
     assert set(re.findall(r"\d\d:\d\d (\w+/\w+|UTC)", "\n".join(texts))) == {expected}
 
 
+def test_the_message_about_a_step_has_the_time_zone_of_its_flow() -> None:
+    state, _ = running()
+    put(state, "first", trigger=CronTrigger("0 2 * * *", "Asia/Tokyo"))
+    put(state, "step", trigger=ManualTrigger(), after=("default/first",))
+    assert "Asia/Tokyo" in told(state, notice("opened", "failed", subject="default/step")).text
+
+
 @pytest.mark.parametrize("kind", ProblemKind)
 def test_only_an_all_clear_says_well(kind: ProblemKind) -> None:
     for what in set(NoticeKind) - {NoticeKind.RECOVERED}:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 _EDIT_AGAIN = "`peercron job revisions` shows the other change; edit the job again"
 #: The fields that the plan of a draft shares with that of a file.
-_SHOWN = ("job", "action", "fields", "in_words", "next", "notes", "waiting_runs")
+_SHOWN = ("job", "action", "fields", "in_words", "next", "next_timezone", "notes", "waiting_runs")
 
 
 @click.command()

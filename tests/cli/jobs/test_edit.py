@@ -116,3 +116,9 @@ def test_a_taken_name_is_not_blamed_on_another_change(hello: Shell, tmp_path: Pa
     )
     assert (refused.exit_code, "already a job default/hi" in refused.stderr) == (6, True)
     assert "the other change" not in refused.stderr
+
+
+def test_a_changed_schedule_is_described_in_the_zone_of_the_job(shell: Shell, tmp_path: Path) -> None:
+    shell.ok("job", "add", "a", "--schedule", "30 4 * * *", "--tz", "Europe/Berlin", "--shell", "true")
+    output = shell.ok("job", "edit", "a", "--yes", EDITOR=editor(tmp_path, "s/30 4/30 5/"), TZ="Asia/Tokyo")
+    assert ("05:30 Europe/Berlin" in output, "Tokyo" in output) == (True, False)

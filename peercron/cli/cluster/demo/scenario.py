@@ -31,7 +31,7 @@ from peercron.core.limits import LEDGER_KEPT_PER_JOB
 from peercron.errors import Refused
 from peercron.system.host.file_status import exists
 from peercron.system.host.timezone import zone_of_host
-from peercron.units import parse_instant_ms
+from peercron.units import counted, parse_instant_ms
 from peercron.version import __version__
 
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ class Scenario:
 
     def _run(self, directory: Path) -> int:
         place = f"kept in {directory}" if self.keep else f"in {directory}, deleted at the end"
-        self._print(f"peercron {__version__} demo: {self.nodes} nodes on 127.0.0.1, data {place}")
+        self._print(f"peercron {__version__} demo: {counted(self.nodes, 'node')} on 127.0.0.1, data {place}")
         began_s = self.clock.monotonic()
         try:
             self._start_nodes()
