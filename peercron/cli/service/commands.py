@@ -132,7 +132,7 @@ def _carry_out(host: Host, plan: plans.Plan) -> None:
     changes.write_files(host, plan.files)
     changes.offer_programs(host)
     if plan.makes_secret and isinstance(plan.settings, Settings):
-        reports.print_line_for_others(host, plan.settings)
+        reports.print_line_for_others(host, plan.settings, users.read_job_users(host, ()))
     needs_restart = exists(host.path(changes.restart_marker(plan.service)))
     if needs_restart:
         host.run("systemctl", "daemon-reload")

@@ -36,6 +36,7 @@ class InstalledNode:
     secret: bytes = field(repr=False)
     #: The hosts of the members that the settings name.
     hosts: frozenset[str] = frozenset()
+    has_mail_server: bool = False
 
     def knows(self, addresses: Sequence[str]) -> bool:
         """Return whether root may show its credential at these addresses: hosts alone, of this node's cluster.
@@ -92,6 +93,7 @@ def installed_node() -> InstalledNode | None:
         cacert=str(values["tls_ca"]) if values["tls_ca"] and _content(values["tls_ca"]) else None,
         secret=_content(secret_file) if secret_file else b"",
         hosts=frozenset(split_address(each)[0] for each in (*settings.peers, *settings.join, settings.self_address)),
+        has_mail_server=bool(values["smtp"]),
     )
 
 

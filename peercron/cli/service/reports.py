@@ -50,7 +50,7 @@ def print_files(host: Host, plan: Plan) -> None:
         print_line("nothing would change")
 
 
-def print_line_for_others(host: Host, settings: Settings) -> None:
+def print_line_for_others(host: Host, settings: Settings, job_users: Sequence[str] | None) -> None:
     """Print how the other founders get the secret that this host has made."""
     others = [split_address(peer)[0] for peer in settings.peers if peer != settings.self_address]
     print_line(f"made the secret of a new cluster: {SECRET}")
@@ -58,7 +58,8 @@ def print_line_for_others(host: Host, settings: Settings) -> None:
         return
     values = _values(host)
     secret = [key for key in SHARED_KEYS if values.get(key) and _has_secret(key, values[key])]
-    line = _install_line(host, values, [], [key for key in ("peers", "expect", *SHARED_KEYS) if key not in secret])
+    keys = [key for key in ("peers", "expect", *SHARED_KEYS) if key not in secret]
+    line = _install_line(host, values, _job_users_option(job_users), keys)
     click.echo(f"\nRun this on {'the other hosts' if settings.expect else ', '.join(others)}:\n\n  {line}\n")
     if secret:
         click.echo(f"Add the same {' and '.join(OPTIONS[key].flag for key in secret)} as here.\n")
@@ -68,6 +69,10 @@ def print_line_for_others(host: Host, settings: Settings) -> None:
     click.echo("If another host has made a secret already, run that line here instead, with its secret.\n")
 
 
+def _job_users_option(job_users: Sequence[str] | None) -> list[str]:
+    return ["--job-users", ",".join(job_users)] if job_users else []
+
+
 def print_join_command(host: Host, new_host: str, job_users: Sequence[str] | None) -> None:
     """Print the command that lets another host join through this one. Hints go to stderr."""
     values = _values(host)
@@ -75,13 +80,7 @@ def print_join_command(host: Host, new_host: str, job_users: Sequence[str] | Non
         {key: values[key] for key in ADDRESS_KEYS if key in values} | {"insecure": True}, {}, local=host.is_local
     )
     keys = [key for key in SHARED_KEYS if key != "recover_after"]  # it requires --expect, which excludes --join
-    first = [
-        "--join",
-        own.self_address,
-        "--self",
-        new_host,
-        *(["--job-users", ",".join(job_users)] if job_users else []),
-    ]
+    first = ["--join", own.self_address, "--self", new_host, *_job_users_option(job_users)]
     click.echo(_install_line(host, values, first, keys))
     for hint in filter(None, (_files_to_copy(values), f"It asks for the secret. Show it here with: sudo cat {SECRET}")):
         print_line(hint, err=True)

@@ -397,6 +397,16 @@ def skipped_local_time(trigger: CronTrigger, uid: str, after_s: int, through_s: 
     return min((wall for wall in found if wall is not None), default=None)
 
 
+def runs_after_gap(trigger: CronTrigger, uid: str, wall_s: int) -> bool:
+    """Return whether a result of `skipped_local_time` gets a slot right after the clock change.
+
+    >>> [runs_after_gap(CronTrigger(text, "Europe/Berlin"), "", 1806201000) for text in ("30 2 * * *", "* 2 * * *")]
+    [True, False]
+    """
+    scheduled = [slots for slots in _slots_of(trigger, uid) if slots.local.wall_after(wall_s - 1) == wall_s]
+    return any(slots.gap is DstGap.RUN_AFTER for slots in scheduled)
+
+
 def _skipped_local_time(slots: Slots, after_s: int, through_s: int) -> int | None:
     change = next_change(slots.zone, after_s, through_s)
     while change is not None:

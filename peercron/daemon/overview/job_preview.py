@@ -32,7 +32,7 @@ from peercron.core.queries.slots.misfire_and_overlap import window_ms
 from peercron.core.schedule.calendars import next_included_slot, schedule_of, zone_of
 from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.in_words import schedule_in_words
-from peercron.core.schedule.slots import depends_on_uid, next_slot, skipped_local_time
+from peercron.core.schedule.slots import depends_on_uid, next_slot, runs_after_gap, skipped_local_time
 from peercron.daemon.overview.inheritance_preview import Inheritance
 from peercron.daemon.overview.join_preview import notes_on_join
 from peercron.formats.api.jobs_toml import Preview
@@ -288,7 +288,11 @@ def _notes_on_clock_changes(trigger: Trigger, now_ms: int) -> Iterator[str]:
     wall = skipped_local_time(trigger, "", now_ms // 1_000, now_ms // 1_000 + YEAR_S)
     if wall is not None:
         when = f"{datetime.fromtimestamp(wall, UTC):%Y-%m-%d %H:%M}"
-        yield f"schedule: {when} does not exist in {trigger.timezone}: the clocks go forward; see the key `dst`"
+        fate = "runs right after the change" if runs_after_gap(trigger, "", wall) else "is left out"
+        yield (
+            f"schedule: {when} does not exist in {trigger.timezone}: the clocks go forward, so that slot {fate}; "
+            "see the key `dst`"
+        )
 
 
 def _notes_on_tags(state: ClusterState, definition: Definition) -> Iterator[str]:

@@ -128,7 +128,7 @@ def test_an_import_of_a_crontab_prints_the_notes_of_the_node_once(shell: Shell, 
     (path := tmp_path / "tab").write_text("CRON_TZ=Europe/Berlin\n30 2 * * * /srv/backup\n")
     args = ("crontab", "import", command, str(path))
     assert shell(*args[:2], "--dry-run", args[3], "-o", "name").stderr.count("does not exist in Europe/Berlin") == 1
-    assert shell.ok(*args).count("does not exist in Europe/Berlin") == 1
+    assert shell.ok(*args).count("does not exist in Europe/Berlin: the clocks go forward, so that slot runs") == 1
 
 
 @pytest.mark.parametrize("added", ['timeout = "1h"', '[[jobs]]\nname = "new"\nevery = "2h"\nshell = "y"'])

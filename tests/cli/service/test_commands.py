@@ -59,6 +59,11 @@ def test_the_printed_line_gives_another_host_the_same_settings_and_secret(host, 
     assert (host.variables(), host.read(SECRET)) == (variables, secret)
 
 
+def test_the_line_for_the_other_hosts_names_the_users_of_jobs(host):
+    line = host.install("--peers", "a,b,c", "--job-users", "root").partition("Run this on b, c:\n\n")[2]
+    assert " --job-users root " in line.splitlines()[0]
+
+
 def test_no_second_secret_is_made_while_another_founder_runs(host):
     host.listening.add("c:7400")
     assert "c:7400 runs already" in host.refusal("--peers", "a,b,c")

@@ -267,8 +267,6 @@ def _result_text(result: str) -> str:
 
 def _warnings(crontab_file: CrontabFile) -> Iterator[str]:
     """Yield the warnings about the whole file."""
-    from peercron.alerts.mail import sendmail_program
-
     report = crontab_file.report
     if report.refused:
         lines = ", ".join(map(str, report.refused))
@@ -281,9 +279,17 @@ def _warnings(crontab_file: CrontabFile) -> Iterator[str]:
     if crontab_file.user_is_unknown and report.jobs:
         reason = "the file does not say whose crontab it is, so the jobs run as the user of the node"
         yield f"{reason}; name the user with --user"
-    if any(job.get("mailto") for job in report.jobs) and sendmail_program() is None:
+    if any(job.get("mailto") for job in report.jobs) and not _can_mail():
         reason = "to send output by mail (MAILTO), a node needs --smtp HOST:PORT or the program sendmail"
         yield f"{reason}; this host has no sendmail, so check that the nodes have one of them"
+
+
+def _can_mail() -> bool:
+    """Return whether this host has sendmail, or a service with a mail server."""
+    from peercron.alerts.mail import sendmail_program
+    from peercron.cli.service.installed_node import installed_node
+
+    return sendmail_program() is not None or ((node := installed_node()) is not None and node.has_mail_server)
 
 
 def _rows(crontab_file: CrontabFile) -> Iterator[dict[str, Any]]:

@@ -16,6 +16,7 @@ from peercron.alerts import mail
 from peercron.cli.jobs.crontab import Options, convert
 from peercron.cli.jobs.crontab.entries import Entry
 from peercron.cli.root import cli
+from peercron.cli.service import installed_node
 from peercron.clock import SystemClock
 from peercron.formats.jobspec.parse import read_document, read_job
 from tests.cli.conftest import Shell
@@ -64,6 +65,13 @@ def test_a_host_without_sendmail_is_named_only_if_the_crontab_mails_its_output(m
     monkeypatch.setattr(mail, "sendmail_program", lambda: None)
     for text, warned in ((b"MAILTO=ops\n@daily backup\n", True), (b'MAILTO=""\n@daily backup\n', False)):
         assert ("--smtp HOST:PORT" in call("check", "-", stdin=text).stdout) is warned
+
+
+def test_a_service_with_a_mail_server_needs_no_sendmail(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(mail, "sendmail_program", lambda: None)
+    node = installed_node.InstalledNode("", "", False, None, b"", has_mail_server=True)
+    monkeypatch.setattr(installed_node, "installed_node", lambda: node)
+    assert "sendmail" not in call("check", "-", stdin=b"MAILTO=ops\n@daily backup\n").stdout
 
 
 def jobs(text: str, **options: object) -> list[dict[str, object]]:
