@@ -35,7 +35,7 @@ class ExpectTable(Table):
     status: Annotated[
         int | tuple[int, ...],
         Key(
-            "expected HTTP statuses, as a table",
+            "expected HTTP statuses",
             example="200",
             type_text="status or list",
             default_text="any 2xx",
@@ -61,8 +61,8 @@ class ExpectResponseTable(Table):
     json: Annotated[
         object,
         Key(
-            'the response must be JSON with these values; it may have more keys. Write `null` in a text: `\'{"error": '
-            "null}'`",
+            "the response must be JSON with these values, and may have more keys; to expect `null`, give the JSON"
+            " as text: `'{\"error\": null}'`",
             example='{state = "ok"}',
             within_team=True,
         ),
@@ -71,7 +71,7 @@ class ExpectResponseTable(Table):
 
 class ProcessTable(Table):
     pid_file: Annotated[
-        str | None, Key("the process in this file is alive", example='"/run/db.pid"', within_team=True)
+        str | None, Key("the process whose ID is in this file is alive", example='"/run/db.pid"', within_team=True)
     ] = None
     name: Annotated[
         str | None, Key("a process of this name is alive on the node", example='"postgres"', within_team=True)
@@ -110,7 +110,7 @@ class ServiceTable(Table):
     http: Annotated[
         CheckUrlTable | None,
         Key(
-            "this URL answers the node as expected",
+            "the node gets the expected status from this URL",
             example='"https://localhost/health"',
             main_key="url",
             within_team=True,
@@ -122,7 +122,8 @@ class CheckTable(Table):
     """A health check. It has exactly one of process, service and endpoint."""
 
     name: Annotated[
-        str, Key("shown by `peercron health`", example='"db"', beside=('endpoint = ":5432"',), within_team=True)
+        str,
+        Key("the check's name in `peercron health`", example='"db"', beside=('endpoint = ":5432"',), within_team=True),
     ]
     process: Annotated[ProcessTable | None, Key("a process is alive on the node", within_team=True)] = None
     service: Annotated[
@@ -132,7 +133,8 @@ class CheckTable(Table):
     endpoint: Annotated[
         str | None,
         Key(
-            'the node can connect to this address; `":5432"` is the node\'s own port, which all other nodes check too',
+            'the node can connect to this address; without a host, as in `":5432"`, all members try that port of '
+            "the node",
             example='"db:5432"',
             within_team=True,
         ),
@@ -140,7 +142,7 @@ class CheckTable(Table):
     observers: Annotated[
         int,
         Key(
-            'how many nodes must find `":PORT"` unreachable before the node counts as unhealthy',
+            "for an `endpoint` without a host: how many members must fail to connect before the node is unhealthy",
             example="2",
             beside=('endpoint = ":5432"',),
             default_text="0 (a majority)",
@@ -183,7 +185,7 @@ class CheckTable(Table):
     fall: Annotated[
         int,
         Key(
-            "failures in a row that make it unhealthy",
+            "failures in a row that make a node unhealthy",
             example="1",
             beside=('endpoint = ":5432"',),
             limits=_STREAK,
@@ -202,7 +204,8 @@ class OnTable(Table):
         str | None, Key("start a run when most nodes can no longer connect to this address", example='"db:5432"')
     ] = None
     http: Annotated[
-        CheckUrlTable | None, Key("start a run when this URL stops answering most nodes as expected", main_key="url")
+        CheckUrlTable | None,
+        Key("start a run when most nodes no longer get the expected status from this URL", main_key="url"),
     ] = None
     file: Annotated[
         str | None,
@@ -215,17 +218,18 @@ class OnTable(Table):
     event: Annotated[
         str | None,
         Key(
-            "`peercron event emit NAME` starts a run; with `file`: `appears` (default) or `disappears`",
+            "start a run when `peercron event emit` sends this event; beside `on.file`, the value is `appears` "
+            "(default) or `disappears`",
             example='"restocked"',
         ),
     ] = None
     queue: Annotated[
-        str | None, Key("starts one run for each item put into the queue, and leaves the item there", example='"mail"')
+        str | None, Key("start a run when an item is put into this queue; the item stays there", example='"mail"')
     ] = None
     becomes: Annotated[
         str | None,
         Key(
-            "which change of `tcp` or `http` starts a run",
+            "start a run when the target of `tcp` or `http` goes down (`bad`), or comes up (`good`)",
             example='"good"',
             beside=('tcp = "db:5432"',),
             type_text="`good`, `bad`",
@@ -239,7 +243,7 @@ class OnTable(Table):
             "time between two probes",
             example='"1s"',
             beside=('tcp = "db:5432"',),
-            default_text="5 s, files 1 s",
+            default_text="5 s; for files 1 s",
             duration=True,
             within_team=True,
         ),
@@ -261,7 +265,7 @@ class OnTable(Table):
             "how many probes in a row must succeed before the target counts as up",
             example="3",
             beside=('tcp = "db:5432"',),
-            default_text="2, files 1",
+            default_text="2; for files 1",
             limits=_STREAK,
             within_team=True,
         ),
@@ -272,7 +276,7 @@ class OnTable(Table):
             "how many probes in a row must fail before the target counts as down",
             example="5",
             beside=('tcp = "db:5432"',),
-            default_text="3, files 1",
+            default_text="3; for files 1",
             limits=_STREAK,
             within_team=True,
         ),
@@ -283,7 +287,8 @@ class RetryTable(Table):
     max: Annotated[
         int,
         Key(
-            "further attempts: at most 15, and 999 for calls; required if `retry` has another key",
+            "how many retries may follow the first attempt: at most 15, or 999 for calls; required if `retry` has"
+            " another key",
             example="3",
             default_text="0",
             limits={"minimum": 0, "maximum": limits.CALL_RETRIES_MAX},
@@ -293,24 +298,24 @@ class RetryTable(Table):
     backoff: Annotated[Backoff, Key("how the pauses between attempts grow", example='"fixed"', within_team=True)] = (
         Backoff.EXPONENTIAL
     )
-    base: Annotated[str, Key("the first pause", example='"1s"', duration=True, within_team=True)] = "10s"
+    base: Annotated[str, Key("the limit of the first pause", example='"1s"', duration=True, within_team=True)] = "10s"
     cap: Annotated[
         str | msgspec.UnsetType,
         Key(
             "the longest pause",
             example='"1h"',
             beside=("max = 9",),
-            default_text="5 minutes, or 30 times a `base` above `1m`",
+            default_text="5 minutes; 30 times `base` if `base` is above 1 minute",
             duration=True,
             within_team=True,
         ),
     ] = msgspec.UNSET
     jitter: Annotated[
-        bool, Key("pick each pause between half and all of its length", example="false", within_team=True)
+        bool, Key("shorten each pause by a random amount of up to half", example="false", within_team=True)
     ] = True
-    on: Annotated[
-        RetryOn, Key("on which node the next attempt runs, if several may run it", example='"any"', within_team=True)
-    ] = RetryOn.OTHER_NODE
+    on: Annotated[RetryOn, Key("which node is preferred for a retry", example='"any"', within_team=True)] = (
+        RetryOn.OTHER_NODE
+    )
 
 
 class ExitCodesTable(Table):
@@ -318,17 +323,26 @@ class ExitCodesTable(Table):
 
     success: Annotated[
         int | tuple[int, ...],
-        Key("codes that count as success, besides 0", example="[24]", type_text="list", within_team=True),
+        Key("exit codes that count as success, besides 0", example="[24]", type_text="list", within_team=True),
     ] = ()
     retry: Annotated[
         int | tuple[int, ...] | None,
         Key(
-            "only these codes are worth a retry", example="[75]", type_text="list", default_text="all", within_team=True
+            "do not retry after any other exit code",
+            example="[75]",
+            type_text="list",
+            default_text="all",
+            within_team=True,
         ),
     ] = None
     no_retry: Annotated[
         int | tuple[int, ...],
-        Key("instead of `retry`: these codes are not worth a retry", example="[2]", type_text="list", within_team=True),
+        Key(
+            "do not retry after these exit codes; not together with `exit_codes.retry`",
+            example="[2]",
+            type_text="list",
+            within_team=True,
+        ),
     ] = ()
 
 
@@ -336,9 +350,10 @@ class ConcurrencyTable(Table):
     per_node: Annotated[
         int,
         Key(
-            "attempts of the job at a time on one node",
+            "the most attempts of the job at a time on one node, or in each process of an application",
             example="2",
-            default_text="0 (no limit), with `queue` 1, with `for_each` in an application 2",
+            default_text="0 (no limit); 1 with `queue`; 2 for an application's `for_each` job without `pool` or "
+            "`concurrency`",
             limits={"minimum": 0},
             within_team=True,
         ),
@@ -346,7 +361,7 @@ class ConcurrencyTable(Table):
     per_job: Annotated[
         int,
         Key(
-            "attempts of the job at a time on all nodes",
+            "the most attempts of the job at a time in the cluster",
             example="4",
             default_text="0 (no limit)",
             limits={"minimum": 0},
@@ -361,8 +376,8 @@ class ForEachTable(Table):
     step: Annotated[
         str,
         Key(
-            "[one part for each element](../work-control.md#a-part-for-each-element) of a list in the result of this "
-            "job, which must be in `after`; implies mode `parallel`",
+            "a job in `after` whose result has a list; each element of the list gets [one "
+            "part](../work-control.md#a-part-for-each-element) of the run; implies mode `parallel`",
             example='"ingest"',
             within_team=True,
         ),
@@ -392,7 +407,13 @@ class TcpTable(Table):
 class ApplicationTable(Table):
     function: Annotated[str, Key("the function that the application runs", example='"shop:report"', within_team=True)]
     schedule: Annotated[
-        str, Key("its trigger, as text for people", example="\"cron[hour='3']\"", default_text='`""`', within_team=True)
+        str,
+        Key(
+            "the scheduler's trigger, only for display",
+            example="\"cron[hour='3']\"",
+            default_text='`""`',
+            within_team=True,
+        ),
     ] = ""
     version: Annotated[
         str,
@@ -406,7 +427,7 @@ class ApplicationTable(Table):
     max_instances: Annotated[
         int,
         Key(
-            "runs at a time in the whole cluster",
+            "the most runs at a time in the whole cluster",
             example="2",
             limits={"minimum": 1, "maximum": limits.LIVE_RUNS_PER_JOB_MAX},
             within_team=True,
@@ -414,7 +435,12 @@ class ApplicationTable(Table):
     ] = 1
     store: Annotated[
         str,
-        Key("the job store, if the cluster keeps the job", example='"default"', default_text='`""`', within_team=True),
+        Key(
+            "the name of APScheduler's job store, if the cluster keeps the job",
+            example='"default"',
+            default_text='`""`',
+            within_team=True,
+        ),
     ] = ""
     data: Annotated[
         str, Key("the stored job as JSON, up to 64 KiB", example='"{}"', default_text='`""`', within_team=True)
@@ -487,8 +513,8 @@ class CalendarTable(Table):
     move: Annotated[
         Move | None,
         Key(
-            "a slot on an excluded day [moves](../schedules.md#business-days) to this included day, instead of being "
-            "skipped",
+            "[move](../schedules.md#business-days) a slot from an excluded day to the next or previous included "
+            "day, instead of skipping it",
             example='"next"',
             beside=('exclude = ["holidays"]',),
             within_team=True,
@@ -499,14 +525,14 @@ class CalendarTable(Table):
 class MisfireTable(Table):
     policy: Annotated[
         MisfirePolicy,
-        Key("which slots run when several came due while the cluster had no leader", example='"all"', within_team=True),
+        Key("which slots run if several are overdue, as after an outage", example='"all"', within_team=True),
     ] = MisfirePolicy.LATEST
     window: Annotated[
         str,
         Key(
-            "a slot that is later than this does not run, and is recorded as missed",
+            "a slot that is overdue by more than this does not run",
             example='"6h"',
-            default_text='`"0s"` (1 h, or one period if longer)',
+            default_text='`"0s"` (1 h, or the time between two slots if longer)',
             duration=True,
             within_team=True,
         ),
@@ -514,7 +540,7 @@ class MisfireTable(Table):
     max: Annotated[
         int | None,
         Key(
-            "with policy `all`: how many missed slots run at most",
+            "with policy `all`: run only this many of the newest overdue slots",
             example="100",
             beside=('policy = "all"',),
             default_text="20",
@@ -530,8 +556,8 @@ class FlowTable(Table):
     overlap: Annotated[
         Overlap | None,
         Key(
-            "what a new flow does while an earlier flow of this job still runs; without this key, flows run side "
-            "by side",
+            "what a new flow does while an earlier flow of this job still runs; without this key, only the "
+            "`overlap` of each step applies",
             example='"queue_all"',
             type_text="as [`overlap`](#missed-slots-and-overlap)",
             within_team=True,
@@ -540,7 +566,7 @@ class FlowTable(Table):
     within: Annotated[
         str,
         Key(
-            "how long a flow may take; `peercron doctor` reports a longer one",
+            "a flow that takes longer than this is a problem, but goes on",
             example='"4h"',
             default_text='`"0s"` (none)',
             duration=True,
@@ -555,15 +581,15 @@ class NotifyTable(Table):
     to: Annotated[
         tuple[str, ...],
         Key(
-            "[channels](../alerts.md#set-up-a-channel) that hear of the job's problems, and when it is well again; "
-            '`notify = ["ops"]` is short for it',
+            "[channels](../alerts.md#set-up-a-channel) that get alerts about the job; the short form is `notify ="
+            ' ["ops"]`',
             example='["ops"]',
         ),
     ] = ()
     after: Annotated[
         int,
         Key(
-            "how often in a row a problem must happen before the channels hear of it",
+            "how often in a row a problem must happen before an alert is sent",
             example="3",
             beside=('to = ["ops"]',),
             within_team=True,
@@ -611,8 +637,7 @@ class ExpectationsTable(Table):
     success: Annotated[
         str,
         Key(
-            "it is a problem if no run has succeeded in this time; after a pause, it begins anew; at most ten years; "
-            "`plan` says if the schedule has a longer gap",
+            "it is a problem if no run has succeeded for this long; the end of a pause restarts the count",
             example='"26h"',
             default_text='`"0s"` (no limit)',
             duration=True,
@@ -642,7 +667,7 @@ class KeepTable(Table):
     output: Annotated[
         str | None,
         Key(
-            "how long the outputs of its runs and their copies are kept, instead of `--keep-output`",
+            "how long nodes keep the job's outputs, instead of `--keep-output`",
             example='"90d"',
             duration=True,
             limits=_NO_PATTERN,
@@ -652,7 +677,7 @@ class KeepTable(Table):
     output_max: Annotated[
         str | None,
         Key(
-            "total size of its outputs on each node; the oldest go first",
+            "total size of the job's outputs on each node; the oldest are deleted first",
             example='"10MiB"',
             type_text="size",
             within_team=True,
@@ -700,8 +725,7 @@ class PauseTable(Table):
     by: Annotated[
         PausedBy | None,
         Key(
-            "who has paused the job; only an [export](file-rules.md#export) writes this key, so that the pause "
-            "survives",
+            "who has paused the job; only an [export](file-rules.md#export) writes this key",
             example='"hand"',
             type_text="`hand`, `application`",
             within_team=True,
@@ -755,7 +779,7 @@ class HttpTable(Table):
         Key(
             "HTTP method",
             example='"DELETE"',
-            default_text="`GET`, with a body `POST`",
+            default_text="`GET`, or `POST` with a body",
             limits={"enum": [*METHODS, None]},
             within_team=True,
         ),
@@ -770,7 +794,7 @@ class HttpTable(Table):
         ),
     ] = msgspec.field(default_factory=dict)
     body: Annotated[str | None, Key("body as text", example='"go"', within_team=True)] = None
-    body_base64: Annotated[str | None, Key("body as bytes", example='"Z28="', within_team=True)] = None
+    body_base64: Annotated[str | None, Key("binary body, in Base64", example='"Z28="', within_team=True)] = None
     json: Annotated[object, Key("body as JSON", example='{day = "mon"}', within_team=True)] = msgspec.UNSET
     expect: Annotated[
         int | tuple[int, ...] | ExpectResponseTable,
@@ -808,7 +832,7 @@ class HttpTable(Table):
         bool,
         Key(
             "`false`: do not send the [run's access token](../access.md#what-a-run-may-do) in the header "
-            "`Peercron-Token`; `plan` advises this if the host looks public by its name or address",
+            "`Peercron-Token`",
             example="false",
             within_team=True,
         ),

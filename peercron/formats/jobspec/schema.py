@@ -94,7 +94,7 @@ class JobTable(Table):
     namespace: Annotated[
         str,
         Key(
-            "a group of jobs; commands call the job NAMESPACE/NAME",
+            "a group of jobs; the job's full name is NAMESPACE/NAME",
             section="Name and owner",
             example='"reports"',
             form="name",
@@ -115,7 +115,7 @@ class JobTable(Table):
     tags: Annotated[
         tuple[str, ...],
         Key(
-            "for people, and for `peercron job list --tag finance`",
+            "labels, as for `peercron job list --tag finance`",
             section="Name and owner",
             example='["finance"]',
             limits={"maxItems": limits.TAGS_MAX},
@@ -127,8 +127,8 @@ class JobTable(Table):
     schedule: Annotated[
         str | None,
         Key(
-            "[cron expression](../schedules.md#cron-expressions) with five fields, or six with seconds first; up to "
-            "16, as a list or separated by `;`",
+            "[cron expression](../schedules.md#cron-expressions) with five fields, or six with seconds first; up "
+            "to 16 expressions, as a list or separated by `;`",
             section="Schedule",
             example='"*/5 8-18 * * mon-fri"',
             type_text="text or list",
@@ -141,8 +141,8 @@ class JobTable(Table):
     every: Annotated[
         str | None,
         Key(
-            "time between slots, 100 ms or more; without `anchor`, slots are counted from midnight on 1 January "
-            "1970, by the UTC offset that `timezone` had in January 2026",
+            "time between slots, 100 ms or more; without `anchor`, whole hours that divide a day count from "
+            "midnight in `timezone`, and follow its clock changes",
             section="Schedule",
             example='"90s"',
             duration=True,
@@ -154,7 +154,8 @@ class JobTable(Table):
     at: Annotated[
         dt.datetime | None,
         Key(
-            "run once, at this instant; if it is already older than `misfire.window`, it is skipped without an alert",
+            "run once, at this instant; if the instant is older than `misfire.window` when you save the job, its "
+            "slot is skipped without an alert",
             section="Schedule",
             example="2026-12-24T18:00:00Z",
             limits={"format": "date-time"},
@@ -184,7 +185,7 @@ class JobTable(Table):
             section="Schedule",
             example="2026-12-01T00:00:10Z",
             beside=('every = "1m"',),
-            default_text="1970-01-01",
+            default_text="midnight on 1970-01-01, at the UTC offset that `timezone` had in January 2026",
             limits={"format": "date-time"},
             in_defaults=False,
             within_team=True,
@@ -193,7 +194,7 @@ class JobTable(Table):
     not_before: Annotated[
         str | None,
         Key(
-            "the first day or instant of `schedule` or `every`, in `timezone`",
+            "the schedule begins on this day in `timezone`, or at this instant",
             section="Schedule",
             example="2027-01-01",
             beside=('every = "1h"',),
@@ -206,7 +207,7 @@ class JobTable(Table):
     not_after: Annotated[
         str | None,
         Key(
-            "the last day or instant of `schedule` or `every`, inclusive; the job stays, and can be run by hand",
+            "the schedule ends after this day or instant; you can still run the job by hand",
             section="Schedule",
             example="2027-12-31",
             beside=('every = "1h"',),
@@ -219,7 +220,7 @@ class JobTable(Table):
     when: Annotated[
         str | None,
         Key(
-            "runs each time the condition [becomes true](../triggers.md#conditions)",
+            "start a run each time this condition [becomes true](../triggers.md#conditions)",
             section="Other triggers",
             example="'state(\"stock\") < 10'",
             role="trigger",
@@ -229,7 +230,7 @@ class JobTable(Table):
     after: Annotated[
         tuple[str, ...],
         Key(
-            "runs when these jobs have ended",
+            "run after these jobs, as a step of a [flow](../flows.md)",
             section="Other triggers",
             example='["ingest", "clean"]',
             limits={"maxItems": limits.AFTER_MAX},
@@ -239,7 +240,7 @@ class JobTable(Table):
     require: Annotated[
         Require | None,
         Key(
-            "which outcomes of `after` start the job in a [flow](../flows.md)",
+            "which outcomes the jobs in `after` must have for this job to run",
             section="Other triggers",
             example='"all_done"',
             beside=('after = ["ingest"]',),
@@ -261,8 +262,8 @@ class JobTable(Table):
     queue: Annotated[
         str | None,
         Key(
-            "a run for each item of this [queue](../coordination.md#queues), `concurrency.per_node` at a time; in "
-            "mode `queue`, each slot adds an item",
+            "start a run for each item of this [queue](../coordination.md#queues); in mode `queue`, each slot "
+            "adds an item",
             section="Other triggers",
             example='"mail"',
             form="name_in_namespace",
@@ -284,8 +285,7 @@ class JobTable(Table):
     webhook_secret: Annotated[
         dict[str, object] | None,
         Key(
-            "accept only calls that are signed with this secret; a [reference](../secrets.md) to a file, a variable, "
-            "a systemd credential or a stored secret",
+            "accept only webhook calls that are signed with this [secret](../secrets.md)",
             section="Other triggers",
             example='{file = "/run/secrets/hook"}',
             beside=("webhook = true",),
@@ -364,7 +364,7 @@ class JobTable(Table):
     script_name: Annotated[
         str | None,
         Key(
-            "the file name under which a script runs; `export` writes it",
+            "the file name under which a script runs",
             section="Task",
             example='"dump.sh"',
             beside=('script = "basename $0"',),
@@ -401,7 +401,7 @@ class JobTable(Table):
     class_: Annotated[
         str | None,
         Key(
-            "a [Python class](../python.md) that every node can import, as `module:Class`",
+            "run this [Python class](../python.md), given as `module:Class`",
             section="Task",
             example='"acme.jobs:Reindex"',
             form="class_name",
@@ -439,7 +439,7 @@ class JobTable(Table):
     memory_max: Annotated[
         str | None,
         Key(
-            "an attempt whose processes need more memory together is ended",
+            "end an attempt whose processes together use more memory than this",
             section="Task",
             example='"512MiB"',
             beside=('shell = "true"',),
@@ -453,8 +453,9 @@ class JobTable(Table):
     background: Annotated[
         Background | None,
         Key(
-            "what happens to processes that still run when the [command exits](run-rules.md#the-processes-of-a-run); "
-            "`kill` first waits for the work of a line that ends with `&`",
+            "what happens to processes that still run when the [command "
+            "exits](run-rules.md#the-processes-of-a-run); if a `shell` line ends with `&`, `kill` first waits for"
+            " that work",
             section="Task",
             example='"keep"',
             beside=('shell = "/srv/start.sh"',),
@@ -468,11 +469,11 @@ class JobTable(Table):
     processes_max: Annotated[
         int | None,
         Key(
-            "an attempt with more processes is ended; counted ten times a second",
+            "end an attempt that has more processes; in a container, threads count too, and further ones fail to start",
             section="Task",
             example="50",
             beside=('shell = "true"',),
-            default_text="1024",
+            default_text="1024; 4096 in a container",
             limits={"minimum": 1, "maximum": limits.PROCESSES_MAX_MAX},
             tasks=(*_COMMANDS, "class", "container"),
             stored_as="processes_max",
@@ -494,8 +495,7 @@ class JobTable(Table):
     declared_params: Annotated[
         dict[str, object] | None,
         Key(
-            "the declarations of `params`, as answers of the API and Python jobs have them; `params` then has "
-            "only the defaults",
+            "where answers of the API and Python jobs declare params; `params` then has only the default values",
             section="Task",
             example='{day = {choices = ["mon", "tue"]}}',
             form="declared_params",
@@ -540,7 +540,7 @@ class JobTable(Table):
     overlap: Annotated[
         Overlap,
         Key(
-            "what happens to a slot while an earlier run of the job [is still running](../retries.md#overlap)",
+            "what happens to a slot while an earlier run of the job [is running or waiting](../retries.md#overlap)",
             section="Missed slots and overlap",
             example='"queue_one"',
             within_team=True,
@@ -549,8 +549,8 @@ class JobTable(Table):
     guarantee: Annotated[
         Guarantee,
         Key(
-            "whether a run whose node was lost is started again; `effectively_once` says that the job's target checks"
-            " the run ID or the fencing token",
+            "whether a run starts again if its node is lost; `effectively_once` acts like `at_least_once`, and "
+            "documents that repeats do no harm",
             section="Time limits and guarantees",
             example='"at_most_once"',
             type_text="`at_least_once`, `at_most_once`, `effectively_once`",
@@ -579,7 +579,7 @@ class JobTable(Table):
     nodes: Annotated[
         tuple[str, ...],
         Key(
-            "only these nodes may run it",
+            "only these nodes may run the job",
             section="Nodes",
             example='["n1", "n2"]',
             default_text="all",
@@ -589,8 +589,8 @@ class JobTable(Table):
     workers: Annotated[
         tuple[str, ...],
         Key(
-            "only the [workers](../workers.md) of these groups run it; 16 groups at most, and [not in every "
-            "mode](mode-rules.md#on-workers)",
+            "only the [workers](../workers.md) of these groups run the job; at most 16 groups; [some "
+            "modes](mode-rules.md#on-workers) refuse this key",
             section="Nodes",
             example='["web", "db"]',
             default_text="none: the members",
@@ -638,8 +638,7 @@ class JobTable(Table):
     env: Annotated[
         dict[str, object] | None,
         Key(
-            "variables: text, or a [reference](../secrets.md) that the running node reads: `secret` (stored), `file`,"
-            " `env` (of the node) or `credential` (of systemd)",
+            "environment variables; each is text or a [reference](../secrets.md) to a secret",
             section="Task",
             example='{MODE = "fast", DSN = {file = "/run/secrets/dsn"}}',
             beside=('shell = "true"',),
@@ -696,7 +695,7 @@ class JobTable(Table):
     kill_grace: Annotated[
         str,
         Key(
-            "when peercron ends a run, its processes get this long between TERM and KILL",
+            "the time between TERM and KILL when an attempt times out or is cancelled",
             section="Time limits and guarantees",
             example='"1m"',
             duration=True,
@@ -707,11 +706,11 @@ class JobTable(Table):
     lost_after: Annotated[
         str | None,
         Key(
-            "how long an attempt goes on after its node has lost the cluster; no other node gets the run meanwhile; "
-            "at most 30 days",
+            "how long an attempt goes on while its node is cut off; no other node gets the run meanwhile; at most"
+            " 30 days",
             section="Time limits and guarantees",
             example='"2m"',
-            default_text="[30 s, and more with age](../guarantees.md#a-node-that-is-cut-off)",
+            default_text="[usually 30 s to 5 min](../guarantees.md#the-default-of-lost_after)",
             duration=True,
             stored_as="lost_after_ms",
             within_team=True,
@@ -721,8 +720,8 @@ class JobTable(Table):
     on_disconnect: Annotated[
         OnDisconnect,
         Key(
-            "what a node that is cut off does with an attempt when `lost_after` is over; with `keep`, the attempt"
-            " may run on beside the next one",
+            "whether a node that is cut off kills the attempt after `lost_after`; with `keep`, the attempt may "
+            "run beside the next one",
             section="Time limits and guarantees",
             example='"keep"',
             within_team=True,
@@ -753,7 +752,7 @@ class JobTable(Table):
     jitter: Annotated[
         str | None,
         Key(
-            "delays each slot by a stable offset up to this; at most one day",
+            "delay each run by a random time up to this limit, which may be at most one day",
             section="Schedule",
             example='"30s"',
             beside=('every = "5m"',),
@@ -788,7 +787,8 @@ class JobTable(Table):
     failback_after: Annotated[
         str | None,
         Key(
-            "how long a recovered node must have been healthy before a standby job moves back to it",
+            "how long a recovered node must be healthy before a standby job moves back to it; repeated failures "
+            "lengthen this time",
             section="Nodes",
             example='"5m"',
             beside=('mode = "standby"',),
@@ -870,8 +870,7 @@ class JobTable(Table):
     keep_result: Annotated[
         str | None,
         Key(
-            'how long the outcome and the value of each item of a Python job\'s queue are kept for its caller; `"0s"` '
-            "keeps none",
+            'how long the cluster keeps the result of each [call](../calls.md) of this Python job; `"0s"` keeps none',
             section="Time limits and guarantees",
             example='"1d"',
             beside=('class = "shop.jobs:send_mail"', 'queue = "mail"'),
@@ -886,7 +885,7 @@ class JobTable(Table):
     mailto: Annotated[
         str | None,
         Key(
-            "mails the output of each run to these addresses, as cron does",
+            "mail the output of each run to these addresses, as cron does; a run without output sends no mail",
             section="Alerts",
             example='"ops@shop.example"',
             within_team=True,
@@ -948,8 +947,8 @@ class JobTable(Table):
     lock_per: Annotated[
         str | None,
         Key(
-            "with `lock`: hold the lock `LOCK.VALUE` instead, for [one run at a time for each "
-            "value](../work-control.md#one-at-a-time-for-each-key) of this param",
+            "the name of a param; each run then holds the lock `LOCK.VALUE` for [its "
+            "value](../work-control.md#one-at-a-time-for-each-key) of that param",
             section="Limits and locks",
             example='"site"',
             beside=('lock = "deploy"', 'params = {site = "test"}'),
@@ -966,7 +965,8 @@ class JobTable(Table):
     losers: Annotated[
         Losers | None,
         Key(
-            "in mode `contend`: what the waiting nodes do after one node has succeeded",
+            "in mode `contend`: after one node has succeeded, the others run the job in turn (`wait`) or not at "
+            "all (`skip`)",
             section="Nodes",
             example='"skip"',
             beside=('mode = "contend"',),
@@ -1018,7 +1018,7 @@ class JobTable(Table):
     quorum: Annotated[
         Quorum | None,
         Key(
-            "in mode `parallel`: how many nodes must succeed for the run to succeed",
+            "in mode `parallel`: how many parts must succeed for the run to succeed",
             section="Nodes",
             example='"majority"',
             beside=('mode = "parallel"',),
@@ -1077,8 +1077,8 @@ class JobTable(Table):
     paused: Annotated[
         bool | None,
         Key(
-            "pause the job; [a pause by hand stays](file-rules.md#pauses) whatever a file says; an API request "
-            "without a value changes nothing",
+            "pause the job; no file ends [a pause by hand](file-rules.md#pauses), and a `PUT` without `paused` "
+            "neither pauses nor resumes the job",
             section="Name and owner",
             example="true",
             default_text="not paused by the file",
