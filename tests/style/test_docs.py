@@ -253,7 +253,9 @@ LIMITS: dict[str, int | str] = {
     "size of all results of a flow; further ones are dropped": _bytes(limits.RESULTS_PER_FLOW_BYTES_MAX),
     "keys of the shared state": limits.KEYS_MAX,
     "size of a key of the shared state": _bytes(limits.KEY_BYTES_MAX),
-    "size of a value or a queue item": _bytes(max(limits.VALUE_BYTES_MAX, limits.ITEM_BYTES_MAX)),
+    "size of a value of the shared state, or of a queue item": _bytes(
+        max(limits.VALUE_BYTES_MAX, limits.ITEM_BYTES_MAX)
+    ),
     "queues": limits.QUEUES_MAX,
     "queue items": limits.ITEMS_MAX,
     "size of all queue items": _bytes(limits.ITEMS_BYTES_MAX),
@@ -278,13 +280,14 @@ LIMITS: dict[str, int | str] = {
     "runs that `GET /v1/runs` lists without `job`": limits.RECENT_RUNS_KEPT,
     "deleted jobs that can [return](file-rules.md#deleted-jobs)": limits.RETURNABLE_JOBS_MAX,
     "size of the deleted jobs that can return": _bytes(limits.RETURNABLE_JOBS_BYTES),
-    "further deleted jobs whose runs can still be read": limits.DELETED_JOBS_KEPT,
+    "deleted jobs that can no longer return, but whose runs can still be read": limits.DELETED_JOBS_KEPT,
     "events on each member": limits.EVENTS_KEPT,
     "changes of the shared state that a resumed watch can still get": limits.CHANGES_KEPT,
+    "size of the changes that a resumed watch can still get": _bytes(limits.CHANGES_KEPT_BYTES),
     "output on each node (`output_max`); the job with the most output loses some first": _bytes(
         settings.OUTPUT_BYTES_MAX
     ),
-    "end of an attempt's output, on each member": _bytes(limits.OUTPUT_TAIL_BYTES_MAX),
+    "last bytes of each attempt's output, of which every member has a copy": _bytes(limits.OUTPUT_TAIL_BYTES_MAX),
     "copies of other nodes' outputs, on each member": _bytes(settings.OUTPUT_BYTES_MAX),
 }
 
