@@ -218,8 +218,8 @@ class OnTable(Table):
     event: Annotated[
         str | None,
         Key(
-            "start a run when `peercron event emit` sends this event; beside `on.file`, the value is `appears` "
-            "(default) or `disappears`",
+            "start a run when `peercron event emit` sends this event; with `on.file`, this key says whether the run "
+            "starts when the file `appears` (default) or `disappears`",
             example='"restocked"',
         ),
     ] = None
@@ -298,7 +298,12 @@ class RetryTable(Table):
     backoff: Annotated[Backoff, Key("how the pauses between attempts grow", example='"fixed"', within_team=True)] = (
         Backoff.EXPONENTIAL
     )
-    base: Annotated[str, Key("the limit of the first pause", example='"1s"', duration=True, within_team=True)] = "10s"
+    base: Annotated[
+        str,
+        Key(
+            "the pause before the first retry; `jitter` may shorten it", example='"1s"', duration=True, within_team=True
+        ),
+    ] = "10s"
     cap: Annotated[
         str | msgspec.UnsetType,
         Key(
@@ -328,7 +333,7 @@ class ExitCodesTable(Table):
     retry: Annotated[
         int | tuple[int, ...] | None,
         Key(
-            "do not retry after any other exit code",
+            "of all exit codes, only these allow a retry",
             example="[75]",
             type_text="list",
             default_text="all",
@@ -787,7 +792,7 @@ class HttpTable(Table):
     headers: Annotated[
         dict[str, object],
         Key(
-            "further headers; each is text or a [reference](../secrets.md)",
+            "headers of the request; each is text or a [reference](../secrets.md) to a secret",
             example='{Accept = "text/plain"}',
             form="headers",
             within_team=True,

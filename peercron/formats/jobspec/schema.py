@@ -82,8 +82,8 @@ class JobTable(Table):
     moved_from: Annotated[
         str | tuple[str, ...],
         Key(
-            "up to 8 former names; `apply` [renames](../git.md#rename-a-job) the job that has one, and keeps its "
-            "history",
+            "up to 8 former names; `apply` [renames](../git.md#rename-a-job) an existing job with one of these "
+            "names, and keeps its history",
             section="Name and owner",
             example='"old-name"',
             in_defaults=False,
@@ -115,7 +115,7 @@ class JobTable(Table):
     tags: Annotated[
         tuple[str, ...],
         Key(
-            "labels, as for `peercron job list --tag finance`",
+            "labels to select jobs by, as in `peercron job list --tag finance`",
             section="Name and owner",
             example='["finance"]',
             limits={"maxItems": limits.TAGS_MAX},
@@ -141,8 +141,8 @@ class JobTable(Table):
     every: Annotated[
         str | None,
         Key(
-            "time between slots, 100 ms or more; without `anchor`, whole hours that divide a day count from "
-            "midnight in `timezone`, and follow its clock changes",
+            "time between slots, 100 ms or more; without `anchor`, a period such as `6h` (whole hours that divide "
+            "24) follows the local clock of `timezone`, from midnight",
             section="Schedule",
             example='"90s"',
             duration=True,
@@ -167,8 +167,8 @@ class JobTable(Table):
     done: Annotated[
         bool,
         Key(
-            "with `at`: the job has already run, so do not run it late; an [export](file-rules.md#export) writes "
-            "this key",
+            "with `at`: the job has already run, so the cluster does not make up for its slot; an "
+            "[export](file-rules.md#export) writes this key",
             section="Schedule",
             example="true",
             beside=("at = 2026-12-01T10:00:00Z",),
@@ -262,8 +262,8 @@ class JobTable(Table):
     queue: Annotated[
         str | None,
         Key(
-            "start a run for each item of this [queue](../coordination.md#queues); in mode `queue`, each slot "
-            "adds an item",
+            "start a run for each item of this [queue](../coordination.md#queues); in mode `queue`, each slot of "
+            "the job puts an item into the queue",
             section="Other triggers",
             example='"mail"',
             form="name_in_namespace",
@@ -454,8 +454,8 @@ class JobTable(Table):
         Background | None,
         Key(
             "what happens to processes that still run when the [command "
-            "exits](run-rules.md#the-processes-of-a-run); if a `shell` line ends with `&`, `kill` first waits for"
-            " that work",
+            "exits](run-rules.md#the-processes-of-a-run); if a `shell` line ends with `&`, the run waits for "
+            "that background work before `kill` applies",
             section="Task",
             example='"keep"',
             beside=('shell = "/srv/start.sh"',),
@@ -469,7 +469,8 @@ class JobTable(Table):
     processes_max: Annotated[
         int | None,
         Key(
-            "end an attempt that has more processes; in a container, threads count too, and further ones fail to start",
+            "end an attempt that has more processes than this; in a container, the limit counts threads too, and "
+            "blocks new processes and threads",
             section="Task",
             example="50",
             beside=('shell = "true"',),
@@ -495,7 +496,8 @@ class JobTable(Table):
     declared_params: Annotated[
         dict[str, object] | None,
         Key(
-            "where answers of the API and Python jobs declare params; `params` then has only the default values",
+            "the declarations of params in Python jobs and in answers of the API, where `params` has only the "
+            "default values",
             section="Task",
             example='{day = {choices = ["mon", "tue"]}}',
             form="declared_params",
@@ -650,7 +652,7 @@ class JobTable(Table):
     env_file: Annotated[
         str | dict[str, object] | None,
         Key(
-            "further variables from a [dotenv file](../secrets.md#dotenv-files) on the node; `env` overrides them",
+            "environment variables from a [dotenv file](../secrets.md#dotenv-files) on the node; `env` overrides them",
             section="Task",
             example='"/etc/shop/.env"',
             beside=('shell = "true"',),
@@ -822,7 +824,8 @@ class JobTable(Table):
     ping: Annotated[
         str | dict[str, object] | None,
         Key(
-            "request this URL after each success, so that a watcher outside of the cluster notices when none follows",
+            "request this URL after each success, so that a watcher outside of the cluster notices when the "
+            "requests stop",
             section="Alerts",
             example='"https://hc-ping.com/4f1c…"',
             type_text="text or reference",
@@ -916,7 +919,7 @@ class JobTable(Table):
     pool: Annotated[
         str | None,
         Key(
-            "share the places of a pool with other jobs; `peercron pool set db 3` allows three runs at a time",
+            "count the job's runs towards this pool's limit; `peercron pool set db 3` allows three runs at a time",
             section="Limits and locks",
             example='"db"',
             python=InPython(type="str | Pool"),
@@ -937,8 +940,8 @@ class JobTable(Table):
     lock: Annotated[
         str | None,
         Key(
-            "hold this [lock](../coordination.md#locks) while an attempt runs; a run waits for it, and other jobs and"
-            " programs can use the same one",
+            "hold this [lock](../coordination.md#locks) while an attempt runs; a run waits while another job or "
+            "program holds the lock",
             section="Limits and locks",
             example='"reports/db"',
             form="name_in_namespace",
@@ -947,8 +950,9 @@ class JobTable(Table):
     lock_per: Annotated[
         str | None,
         Key(
-            "the name of a param; each run then holds the lock `LOCK.VALUE` for [its "
-            "value](../work-control.md#one-at-a-time-for-each-key) of that param",
+            "a param whose value is [appended to the name in "
+            "`lock`](../work-control.md#one-at-a-time-for-each-key); in the example, a run holds the lock "
+            "`deploy.test`",
             section="Limits and locks",
             example='"site"',
             beside=('lock = "deploy"', 'params = {site = "test"}'),
@@ -1077,8 +1081,8 @@ class JobTable(Table):
     paused: Annotated[
         bool | None,
         Key(
-            "pause the job; no file ends [a pause by hand](file-rules.md#pauses), and a `PUT` without `paused` "
-            "neither pauses nor resumes the job",
+            "pause the job; `apply` never ends [a pause by hand](file-rules.md#pauses); an HTTP `PUT` without "
+            "`paused` neither pauses nor resumes the job",
             section="Name and owner",
             example="true",
             default_text="not paused by the file",
