@@ -33,9 +33,9 @@ def demo(nodes: int, for_s: float | None, kill_at_s: float | None, as_json: bool
     The demo prints a few runs at its start, and after a node was killed or restarted. If you kill one of several
     nodes, the demo restarts it after 8 s.
 
-    At the end it checks the cluster's record of planned starts, the ledger. The exit code is 0
-    only if the ledger has each of them exactly once. Some sample jobs fail on purpose, so that the dashboard has
-    problems to show; they do not change the exit code.
+    At the end it checks the cluster's record of planned starts, the ledger. The exit code is 0 only if the ledger has
+    each of them exactly once. Some sample jobs fail on purpose, so that the dashboard has problems to show; they do not
+    change the exit code.
     """
     require_linux("peercron demo")
     if kill_at_s is not None and nodes < NODES_TO_SURVIVE:
