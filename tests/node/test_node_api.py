@@ -49,8 +49,8 @@ def test_an_address_beyond_loopback_is_open_until_there_is_a_token(http: str, is
 
 async def test_a_ready_node_logs_the_warning_once(caplog: pytest.LogCaptureFixture) -> None:
     for warning in ("", "anyone can connect"):
-        api = SimpleNamespace(ready=lambda: [("leader", True, "")], open_access_warning=warning)
-        await run._warn_open_access(api)  # type: ignore[arg-type]
+        api = SimpleNamespace(ready=lambda: [("leader", True, "")], open_access_warning=warning, leader=lambda: "a")
+        await run._log_start(SimpleNamespace(status=SimpleNamespace(awaited_voters=str)), api)  # type: ignore[arg-type]
     assert [(record.message, record.reason) for record in caplog.records] == [("open_access", "anyone can connect")]  # type: ignore[attr-defined]
 
 
