@@ -17,14 +17,14 @@ Figures = Mapping[str, Any]
 
 README_BEGIN: Final = "<!-- figures of `python -m benchmarks` -->"
 README_END: Final = "<!-- end of the figures -->"
-SIGNALS: Final = {"KILL": "is killed", "TERM": "is stopped in order", "STOP": "hangs"}
+SIGNALS: Final = {"KILL": "is killed", "TERM": "shuts down cleanly", "STOP": "hangs"}
 KINDS: Final = {"http": "HTTP calls", "command": "commands"}
 TROUBLES: Final = {
-    "short-pauses": "three pauses of up to 3 s",
-    "long-pause": "a pause of up to 20 s",
-    "slow-syncs": "syncs of up to 5 s",
+    "short-pauses": "the host freezes three times for up to 3 s",
+    "long-pause": "the host freezes for up to 20 s",
+    "slow-syncs": "a slow disk: a sync takes up to 5 s",
     "cut": "no network for 10 s",
-    "cpu-limit": "a crowded tenth of a core for 20 s",
+    "cpu-limit": "a tenth of a core, shared with busy processes, for 20 s",
     "no-bytes": "a full disk for 15 s",
     "no-inodes": "no free inode for 15 s",
     "no-bytes-long": "a full disk for 5 min",
@@ -132,7 +132,7 @@ def _move_and_rate(figures: Figures) -> str:
 
 def _failover(figures: Figures) -> Iterator[str]:
     yield "## Time without a leader"
-    yield "Milliseconds in which no write is accepted. A crash looks like KILL, and a power failure like STOP."
+    yield "Milliseconds in which no write is accepted. KILL stands for a crash, and STOP for a power failure."
     rows = []
     for name, condition in (("failover", ""), ("failover-busy", ", all cores busy")):
         for signal, event in SIGNALS.items():
@@ -166,7 +166,7 @@ def _cron(figures: Figures) -> Iterator[str]:
 def _lateness(figures: Figures) -> Iterator[str]:
     found, rows = figures["lateness"], []
     yield "## Lateness of a start"
-    yield f"From a slot to its command, with {found['rate']} commands a second. CPU includes them, and idle work."
+    yield f"From a slot to its command, with {found['rate']} commands a second. CPU includes the commands and idling."
     for name, label in (("peercron", "peercron"), ("cronstable", "cronstable: one process, nothing on disk")):
         each, starts = found[name], len(found[name]["lateness_ms"])
         rows.append([label, starts, each["missing"], *_late_ms(each), each["cpu_s"] / starts * 1e3])
@@ -193,9 +193,10 @@ def _many_jobs(figures: Figures) -> Iterator[str]:
 def _release(figures: Figures, *, before: str, this: str) -> Iterator[str]:
     yield "## Beside the release before"
     yield (
-        "Both releases run at the same time, and take turns in failures. Their bursts begin at the same instant and"
-        " compete for the cores; the ratio is the median of these pairs. Below 1, this release needs less."
-        " A run with defaults waits for its [`lost_after`](guarantees.md#when-a-host-dies), in case its node returns."
+        "The two releases run at the same time. Their jobs come due at the same instant, and compete for the cores. "
+        "The ratio is the median of such pairs of trials: below 1, this release needs less. In the rows in which a "
+        "run moves, its node is killed. By default the cluster then [waits](guarantees.md#when-a-host-dies), in case "
+        "the node returns."
     )
     rows = []
     for part in ("http", "burst", "failover", "death", "idle", "lateness", "weight"):
