@@ -41,6 +41,7 @@ from peercron.cli.output import (
     printed_rows,
     short_name,
     terminal_width,
+    uses_colors,
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import job_parameters, job_path
@@ -237,7 +238,9 @@ def next_slots(name: str | None, count: int) -> None:
     answer: Slots = options.get(job_path(name, "/next"), n=count)
     slots = answer["next"]
     options.use_zone(answer["timezone"])
-    columns: list[Column[Slot]] = [Column("WHEN", lambda row: format_instant(row["scheduled_for"], options))]
+    columns: list[Column[Slot]] = [Column("LOCAL", lambda row: f"{row['local']}  {answer['timezone']}")]
+    if uses_colors(options):  # otherwise `format_instant` would repeat the local time, and not give the distance
+        columns.append(Column("WHEN", lambda row: format_instant(row["scheduled_for"], options)))
     if any("node" in row for row in slots):
         columns.append(Column("NODE", lambda row: row["node"] or "–"))
     if any("moved_from" in row for row in slots):

@@ -175,7 +175,7 @@ def test_a_chain_of_jobs_is_deleted_in_any_order(shell: Shell, names: str) -> No
 def test_job_next_shows_slots_in_the_time_zone_of_the_job(shell: Shell) -> None:
     shell.ok("job", "add", "a", "--schedule", "0 2 * * *", "--tz", "Europe/Berlin", "--shell", "true", "--paused")
     output = shell.ok("job", "next", "a", "-n", "3")
-    assert (output.count("T02:00:00+01:00"), output.count("Europe/Berlin")) == (3, 1)
+    assert output.count("T02:00:00+01:00  Europe/Berlin") == 3
     assert "paused" in output
     assert len(shell.json("job", "next", "a")) == 5
 

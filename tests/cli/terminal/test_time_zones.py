@@ -78,9 +78,11 @@ def test_each_job_of_a_file_is_described_in_one_zone(shell: Shell, command):
     assert (f"2020-01-01 05:30:00 {HOST}" in once, "UTC" in once) == (True, False)
 
 
-def test_job_next_prints_each_time_once(shell: Shell):
+@pytest.mark.parametrize("color", ["never", "always"])
+def test_job_next_prints_each_time_once_and_on_a_terminal_also_its_distance(shell: Shell, color):
     shell.ok("job", "add", "a", "--schedule", "30 4 * * *", "--tz", OF_JOB, "--shell", "true")
-    assert shell.ok("job", "next", "a", "-n", "2", TZ=HOST).count("04:30") == 2
+    output = shell.ok("job", "next", "a", "-n", "2", "--color", color, TZ=HOST)
+    assert (output.count("04:30"), "WHEN" in output) == (2, color == "always")
 
 
 @pytest.mark.parametrize(
