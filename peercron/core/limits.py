@@ -300,6 +300,8 @@ FORMER_NAMES_KEPT = 1_000
 #: GENERATION_MAX keeps every index below 2^53, so that JavaScript can represent it exactly.
 GENERATION_SHIFT = 40
 GENERATION_MAX = (1 << 53 >> GENERATION_SHIFT) - 1
+#: The restore of another cluster's snapshot skips this many generations, which that cluster may have begun since.
+UNKNOWN_GENERATIONS = 32
 #: How many results of proposals are kept per member session. A proposal that is sent again gets its stored result.
 RESULTS_PER_SESSION_MAX = 8_192
 #: A snapshot that is being restored: size of a part, total size, and number of parts. Every member holds all parts in

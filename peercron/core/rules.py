@@ -295,3 +295,5 @@ ENDED_NAMESPACES: Final = from_level(7)
 TEAM_ALERTS: Final = from_level(7)
 #: The leader reports the access tokens that expire within a week.
 EXPIRING_TOKENS: Final = from_level(7)
+#: The restore of another cluster's snapshot skips the fencing tokens that other clusters may have given out since.
+UNKNOWN_TOKENS: Final = from_level(7)

@@ -13,6 +13,7 @@ from peercron.core.commands.members import OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, StageSnapshot
 from peercron.core.feature_level import LEVEL
+from peercron.core.limits import UNKNOWN_GENERATIONS
 from peercron.core.model.members import MemberInfo
 from peercron.errors import TooOld
 from peercron.formats.wire.codec import pack_proposal
@@ -69,7 +70,7 @@ def test_all_members_adopt_the_same_state() -> None:
     for command in staging_commands:
         members.done(command)
     generations = [machine.generation for machine in members.machines.values()]
-    assert members.done(adopt).value == 2
+    assert members.done(adopt).value == 2 + UNKNOWN_GENERATIONS
     assert members.state.keys == old.keys
     assert members.state.jobs == old.jobs
     assert [machine.generation for machine in members.machines.values()] == [g + 1 for g in generations]
@@ -145,5 +146,5 @@ def test_a_repeated_adoption_changes_nothing() -> None:
         members.done(command)
     members.done(adopt)
     members.done(PutKey("default", "later", b"v"))
-    assert members.done(adopt).value == 2
+    assert members.done(adopt).value == 2 + UNKNOWN_GENERATIONS
     assert "later" in members.state.keys["default"]

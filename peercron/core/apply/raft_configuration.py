@@ -74,10 +74,10 @@ def _has_every_write(state: ClusterState, recovered: Configuration) -> bool:
     return len(voting) <= 2 and any(seat.id in voting for seat in recovered.seats)
 
 
-def begin_generation(state: ClusterState, generation: int) -> None:
+def begin_generation(state: ClusterState, generation: int, skipped_indexes: int = 0) -> None:
     """Begin a new generation, with larger tokens, revisions and indexes than the cluster has ever given out."""
     state.generation, state.raised_generations = min(generation, GENERATION_MAX), 0
-    state.index = max(state.index, (state.generation - 1) << GENERATION_SHIFT)
+    state.index = max(state.index, ((state.generation - 1) << GENERATION_SHIFT) + skipped_indexes)
     forget_changes(state)  # watchers may know changes that were lost, so they must list the keys again
 
 

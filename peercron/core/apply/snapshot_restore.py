@@ -49,12 +49,14 @@ from peercron.core.commands.snapshot_restore import (
 )
 from peercron.core.feature_level import joined, members_behind
 from peercron.core.limits import (
+    GENERATION_SHIFT,
     LOST_SUCCESSES_MAX,
     NAME_LENGTH_MAX,
     OLD_SUCCESSES_MAX,
     RESTORE_BYTES_MAX,
     RESTORE_PART_BYTES_MAX,
     RESTORE_PARTS_MAX,
+    UNKNOWN_GENERATIONS,
 )
 from peercron.core.model.alerts import OF_JOBS, OpenAlert
 from peercron.core.model.snapshot_restore import Stage
@@ -228,6 +230,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     lacks_ranks = restored.level not in rules.POOL_ORDER and state.level in rules.POOL_ORDER
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}
     may_still_run = state.level in rules.OLD_CLUSTER and not is_same_cluster(state, restored)
+    may_lack_tokens = may_still_run and state.level in rules.UNKNOWN_TOKENS
     may_run_unknown = may_still_run and min(state.level, restored.level) in rules.PATIENCE
     old_nodes, holders = (restored.members, restored.workers, restored.drained), tuple(state.live_attempts)
     inherited = {token: state.restored_attempts[token] for token in inherited_tokens(state)}
@@ -240,7 +243,8 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     restored.now_ms = max(state.now_ms, restored.now_ms)
     restored.last_token = max(state.last_token, restored.last_token)
     restored.index = max(state.index, restored.index + 1)
-    begin_generation(restored, max(state.generation, restored.generation) + 1)
+    generations, indexes = _skipped(restored.now_ms) if may_lack_tokens else (0, 0)
+    begin_generation(restored, max(state.generation, restored.generation + generations) + 1, indexes)
     restored.roster_revision = restored.index
     if may_run_unknown:
         restored.took_over_ms = restored.now_ms
@@ -275,6 +279,16 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     state.queue_indexes, state.pool_indexes = restored.queue_indexes, restored.pool_indexes
     if state.statistics is not None:
         state.statistics.recount(state.jobs.values(), state.leases.values())
+
+
+def _skipped(now_ms: int) -> tuple[int, int]:
+    """Return how many generations and indexes to skip, to pass the fencing tokens of other clusters.
+
+    The snapshot's cluster may have begun further generations. Another new cluster may have restored the same snapshot
+    earlier, so the first index grows by one each millisecond. Half of a generation stays free for commands.
+    """
+    halves, indexes = divmod(now_ms, 1 << (GENERATION_SHIFT - 1))
+    return UNKNOWN_GENERATIONS + halves, indexes
 
 
 def _problems_of_cluster(state: ClusterState) -> dict[str, OpenAlert]:

@@ -23,6 +23,7 @@ from tests.cli.cluster.test_members import Terminal
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING
 from tests.core.state_digest import digest
+from tests.daemon.http.conftest import RESTORED_GENERATION
 from tests.formats.wire.test_snapshot_file import HEADER, SMALL, sealed
 
 pytestmark = pytest.mark.usefixtures("idle_time")
@@ -152,7 +153,7 @@ def test_inspect_asks_no_node(shell: Shell, file: Path) -> None:
 def test_restore_replaces_data_only_with_force(shell: Shell, file: Path) -> None:
     output = shell.ok("snapshot", "restore", str(file))
     assert f"2 jobs, 1 run, 4 slots in the ledger, 1 key of {HEADER.cluster}" in output
-    assert shell.node.state.generation == 2
+    assert shell.node.state.generation == RESTORED_GENERATION
     assert shell.json("job", "list")
     before = digest(shell.node.state)
     again = shell("snapshot", "restore", str(file))
@@ -162,7 +163,7 @@ def test_restore_replaces_data_only_with_force(shell: Shell, file: Path) -> None
     assert digest(shell.node.state) == before
     shell.node.state.index += 1
     assert "peercron member confirm-down w" in " ".join(output.split())
-    assert shell.json("snapshot", "restore", "--force", str(file))["generation"] == 3
+    assert shell.json("snapshot", "restore", "--force", str(file))["generation"] == RESTORED_GENERATION + 1
 
 
 def test_a_forced_restore_says_what_it_undoes_before_it_asks(
@@ -190,7 +191,7 @@ def test_a_restore_without_an_answer_is_sent_to_the_next_node(shell: Shell, file
 
     shell.node.propose = once_unknown  # type: ignore[method-assign, assignment]
     shell.ok("snapshot", "restore", str(file), "--addr", f"{REFUSING},{shell.url}")
-    assert shell.node.state.generation == 2
+    assert shell.node.state.generation == RESTORED_GENERATION
 
 
 @pytest.mark.parametrize(("force", "code", "asked"), [(False, 0, 2), (True, 7, 1)], ids=["repeated", "forced: once"])
@@ -302,4 +303,5 @@ def test_a_preview_that_fails_does_not_prevent_a_restore(shell: Shell, file: Pat
     monkeypatch.setattr(snapshot_routes, "secret_changes", None)
     assert shell("snapshot", "restore", str(file), "--dry-run").exit_code != 0
     result = shell("snapshot", "restore", str(file))
-    assert (result.exit_code, "cannot show which slots" in result.stderr, shell.node.state.generation) == (0, True, 2)
+    assert (result.exit_code, shell.node.state.generation) == (0, RESTORED_GENERATION)
+    assert "cannot show which slots" in result.stderr

@@ -31,6 +31,7 @@ from peercron.core.limits import (
     RESTORE_IDLE_MS_MAX,
     RESTORE_PART_BYTES_MAX,
     RESTORE_PARTS_MAX,
+    UNKNOWN_GENERATIONS,
 )
 from peercron.core.model.alerts import OF_JOBS
 from peercron.core.model.flows import FlowGraph
@@ -301,7 +302,7 @@ def test_a_live_run_continues_after_the_restore_with_a_larger_token() -> None:
     assert [a.state for a in run.attempts] == [AttemptState.LOST, AttemptState.ASSIGNED]
     assert node_of(new, run) == "p"
     assert attempt_of(run).token > attempt_of(before).token
-    assert attempt_of(run).token >> GENERATION_SHIFT == new.generation - 1 == 1
+    assert attempt_of(run).token >> GENERATION_SHIFT == new.generation - 1 == 1 + UNKNOWN_GENERATIONS
     done(new, finished(run), NOW + 2 * SECOND)
     assert outcomes(new) == {NOW + SECOND: "succeeded"}
 
@@ -383,10 +384,10 @@ def test_time_and_generation_never_go_back() -> None:
     old = running()
     old.generation, old.index, old.now_ms = 7, (6 << GENERATION_SHIFT) + 5, NOW + 9 * SECOND
     new = restored(old, cluster("p"))
-    assert (new.generation, new.now_ms) == (8, NOW + 9 * SECOND)
+    assert (new.generation, new.now_ms) == (8 + UNKNOWN_GENERATIONS, NOW + 9 * SECOND)
     again = cluster("q")
-    again.generation = 9
-    assert restored(old, again).generation == 10
+    again.generation = 99
+    assert restored(old, again).generation == 100
 
 
 def test_a_data_directory_wiped_after_a_restore_is_detected() -> None:

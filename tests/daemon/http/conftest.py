@@ -55,6 +55,8 @@ from tests.daemon.http.openapi_check import check_exchange
 from tests.reserved_ports import free_port
 
 NOW_MS = 1_800_000_000_000
+#: The generation that a new cluster begins when it restores a snapshot of generation 1 at NOW_MS.
+RESTORED_GENERATION = 37
 
 
 class FakeNode:

@@ -33,7 +33,7 @@ from peercron.node import snapshot_restore
 from tests.core.apply.test_snapshot_restore import running
 from tests.core.apply.workers.test_sessions_of_workers import long_run
 from tests.core.state_digest import digest
-from tests.daemon.http.conftest import NOW_MS, Site
+from tests.daemon.http.conftest import NOW_MS, RESTORED_GENERATION, Site
 from tests.formats.wire.test_snapshot import some_state
 from tests.formats.wire.test_snapshot_file import file_of, sealed
 
@@ -130,7 +130,7 @@ async def test_a_snapshot_is_restored_into_an_empty_cluster(site: Site, caplog: 
         "tokens": [],
         "restored": {"cluster": "other", "index": 9, "generation": 1},
         "index": site.node.state.index,
-        "generation": 2,
+        "generation": RESTORED_GENERATION,
         "jobs": 4,
         "runs": 5,
         "ledger": 6,
@@ -283,7 +283,7 @@ async def test_restore_commands_without_a_result_are_retried(site: Site, applied
     kinds = (BeginRestore, StageSnapshot, EndRuns, AdoptSnapshot)
     stumbling = Stumbling(site, OutcomeUnknown(), kinds, applied=applied)
     answer = await site.ask("PUT", "/v1/snapshot?force=1", FILE)
-    assert (answer.status, answer.json["generation"]) == (200, 2)
+    assert (answer.status, answer.json["generation"]) == (200, RESTORED_GENERATION)
     assert restored(site.node.state)
     assert not any(stumbling.left.values())
 
