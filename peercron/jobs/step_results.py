@@ -41,6 +41,19 @@ class Gaps:
             raise errors.ResultDropped(f"{why}; {_ADVICE}")
 
 
+class DroppedResult:
+    """The key and the value of an entry that stands for the dropped results, for C code that reads a dict directly.
+
+    `json.dumps` asks only a dict with entries for its `items`. Other encoders never ask, and refuse this type.
+    """
+
+    def __repr__(self) -> str:
+        return "<dropped>"
+
+
+_DROPPED: Final[Any] = DroppedResult()
+
+
 class StepResults(dict[str, Any]):
     """The results by step. A read whose answer would be wrong for a dropped result raises ResultDropped.
 
@@ -64,6 +77,10 @@ class StepResults(dict[str, Any]):
         return False
 
     def get(self, name: str, default: Any = None, /) -> Any:
+        is_other = name in self.others or name in self.gaps.values
+        if is_other and isinstance(default, dict):  # a step of release 0.6.0 goes on to read the keys of a dict
+            log.warning('%s has returned no dict, so `get` gives its default: read it as ctx.results["%s"]', name, name)
+            return default
         return self[name] if name in self else default  # noqa: SIM401 - this is `get`
 
     def pop(self, name: str, /, *default: Any) -> Any:
@@ -77,6 +94,17 @@ class StepResults(dict[str, Any]):
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._all())
+
+    def __reversed__(self) -> Iterator[str]:
+        return reversed(self._all())
+
+    def __eq__(self, other: object) -> bool:
+        return self._all() == other
+
+    def __ne__(self, other: object) -> bool:
+        return self._all() != other
+
+    __hash__ = None
 
     def copy(self) -> dict[str, Any]:
         return self._all()
@@ -124,6 +152,9 @@ class PartResults(list[Any]):
     def __add__(self, other: Any) -> Any:
         return [*self] + other  # noqa: RUF005 - as for a list, the other must be one
 
+    def __radd__(self, other: Any) -> Any:
+        return other + [*self]  # noqa: RUF005 - as in `__add__`
+
     def copy(self) -> list[Any]:
         return [*self]
 
@@ -140,6 +171,8 @@ def results_for_run(found: dict[str, Any], variables: Mapping[str, str]) -> dict
         return found
     results = StepResults({name: value for name, value in found.items() if name not in others})
     results.others, results.gaps = others, Gaps(json.loads(variables.get(RESULTS_DROPPED, "{}")))
+    if results.gaps.objects:
+        results[_DROPPED] = _DROPPED
     for name, why in results.gaps.parts.items():
         if isinstance(result := found.get(name), dict) and isinstance(result.get("parts"), list):
             parts = result["parts"] = PartResults(result["parts"])
@@ -151,6 +184,7 @@ def expect_gaps(results: object) -> None:
     """Let a step read its results as they are, because it looks at `ctx.results_missing`."""
     if isinstance(results, StepResults):
         results.gaps.are_expected = True
+        dict.pop(results, _DROPPED, None)
 
 
 def expect_gaps_if_checked(results: object, kind: type) -> None:

@@ -213,7 +213,15 @@ def test_a_value_that_is_left_out_of_all_results_is_named(caplog):
 
 def test_a_dropped_value_that_is_no_dict_fails_only_the_step_that_asks_for_it():
     assert last_step(lambda ctx: {"why": ctx.results_missing}, lambda: time).result == {"why": ""}
-    assert last_step(READS["get"], lambda: time).reason.startswith("ResultDropped: the result of ship was dropped")
+    step = last_step(lambda ctx: ctx.results.get("ship"), lambda: time)
+    assert step.reason.startswith("ResultDropped: the result of ship was dropped")
+
+
+@pytest.mark.parametrize("returned", [lambda: True, lambda: [1], lambda: time])
+def test_a_step_whose_default_is_a_dict_gets_only_dicts_as_before(returned, caplog):
+    step = last_step(lambda ctx: {"got": ctx.results.get("ship", {}).get("rows", 0)}, returned)
+    assert (step.state, step.result) == ("succeeded", {"got": 0})
+    assert "ship has returned no dict" in caplog.text
 
 
 def test_a_copy_does_not_hide_that_the_only_result_was_dropped():
