@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.names import short_name
+from peercron.core.model.task_kinds import Task
+from peercron.core.model.triggers import Trigger
+from peercron.core.names import CRONTAB_OWNER, short_name
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.former_owners import is_from_file
 from peercron.core.queries.jobs.revisions import revisions_of
@@ -52,17 +54,21 @@ def probable_renames(
     """
     owners = {definition.owner for definition in new.values()}.union(pruned)
     formerly, alike = dict[str, Job](), dict[Definition, list[Job]]()
+    imported = dict[tuple[Task, Trigger], Job]()
     for job in list(state.jobs.values()) if new else ():
         yield None
         if job.key not in kept:
             formerly |= {each.definition.key: job for each in state.revisions.get(job.uid, ())}
             if job.definition.owner in owners and (job.definition.owner or is_from_file(state, job)):
                 alike.setdefault(without_names(job.definition), []).append(job)
+            elif job.definition.owner.startswith(CRONTAB_OWNER):
+                imported[job.definition.task, job.definition.trigger] = job
     for key, definition in new.items():
         is_new = bool(alike) and returning_job(sight_of(state).state, definition) is None
         equal = alike.get(without_names(definition), ()) if is_new else ()
         if (found := formerly.get(key, equal[0] if len(equal) == 1 else None)) is None:
-            yield None
+            twin = imported.get((definition.task, definition.trigger))
+            yield None if twin is None or definition.owner.startswith(CRONTAB_OWNER) else _of_imported(key, twin)
             continue
         name, old = short_name(found.key), found.definition
         line = f'moved_from = "{found.key.removeprefix(definition.namespace + "/")}"'
@@ -76,6 +82,12 @@ def probable_renames(
         else:
             cure = f"to move it back instead, add {line}; {late}"
             yield Rename(key, f"job {name} had this name before, and {fate}; {cure}")
+
+
+def _of_imported(key: str, twin: Job) -> Rename:
+    """Remark on a copy of an imported job. The name that `crontab import` prints may differ from that of the job."""
+    cure = "for one job, give it that name here, and delete this one if you have applied it"
+    return Rename(key, f"equals job {short_name(twin.key)} of {twin.definition.owner}, and both run; {cure}")
 
 
 def _late_move(key: str, *, is_pruned: bool) -> str:

@@ -73,7 +73,7 @@ def notes_on_file_job(
             cure = f"to move it, first apply the job as {short_name(key)}, with only its owner changed"
             late = f"and delete a new job with `peercron job rm {shlex.quote(short_name(spec.key))}`"
             cure = "remove the key" if job is not None else f"{cure}, {late}"
-            yield f"moved_from: job {short_name(key)} {whose}, and is not moved; {cure}"
+            yield f"moved_from: job {short_name(key)} {whose}, and is not moved, so both run; {cure}"
 
 
 def _has_had_key(state: ClusterState, job: Job | None, key: str) -> bool:

@@ -115,12 +115,16 @@ class Import:
         self, adoptions: dict[str, Adoption], existing: Sequence[JobView]
     ) -> tuple[dict[str, Adoption], list[Change]]:
         """Return the adoptions without the jobs that stay with another owner, and a row for each of these jobs."""
-        from peercron.cli.jobs.crontab.copied_jobs import copied_jobs
+        from peercron.cli.jobs.crontab.copied_jobs import copied_jobs, with_copied_names
         from peercron.cli.jobs.crontab.reimport import key_of
 
         rest, copied = {}, []
-        for owner, each in adoptions.items():
-            copied += (rows := copied_jobs(self.options, each, existing, self.crontabs[owner].source, owner))
+        settled = {key for each in adoptions.values() for key in (*map(key_of, each.jobs), *each.gone)}
+        others = [row for row in existing if row["key"] not in settled]
+        for owner, adoption in adoptions.items():
+            source = self.crontabs[owner].source
+            each = with_copied_names(self.options, adoption, others, source, owner)
+            copied += (rows := copied_jobs(self.options, each, existing, source, owner))
             keys = {row["job"] for row in rows}
             jobs = tuple(job for job in each.jobs if key_of(job) not in keys)
             taken_over = {key: holder for key, holder in each.taken_over.items() if key not in keys}

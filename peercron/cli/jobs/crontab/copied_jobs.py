@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from peercron.cli.jobs.crontab.reimport import Adoption, Row, Source, key_of
+from peercron.cli.jobs.crontab.reimport import Adoption, Row, Source, key_of, twins
 from peercron.cli.options import Options
-from peercron.cli.output import short_name
+from peercron.cli.output import print_line, short_name
 from peercron.cli.route_paths import job_path
 from peercron.core.names import CRONTAB_OWNER
 from peercron.errors import Refused
@@ -22,17 +23,41 @@ if TYPE_CHECKING:
     from peercron.formats.api.revisions import RevisionList
 
 
+def with_copied_names(
+    options: Options, adoption: Adoption, others: Sequence[Row], source: Source, owner: str
+) -> Adoption:
+    """Give a line the name of its job, if that was copied after an edit of the line. Warn of each other twin.
+
+    `others` are the jobs of the cluster that the import neither keeps nor deletes.
+    """
+    found: dict[str, Row] = {}
+    for job, row in twins(adoption, others, source):
+        is_copy = _is_of_files(row.get("owner", "")) and row.get("schedule") == job["schedule"]
+        if is_copy and _has_had(options, row["key"], source, owner):
+            found[key_of(job)] = row
+        else:
+            what = f"the new job {short_name(key_of(job))} has the command of job {short_name(row['key'])}"
+            print_line(f"warning: {what}, and both run; if one is enough, remove the line or that job", err=True)
+    jobs = tuple(job | {"name": found.get(key_of(job), job)["name"]} for job in adoption.jobs)
+    taken_over = {**adoption.taken_over, **{row["key"]: row["owner"] for row in found.values()}}
+    return replace(adoption, jobs=jobs, taken_over=taken_over)
+
+
 def copied_jobs(
     options: Options, adoption: Adoption, existing: Sequence[Row], source: Source, owner: str
 ) -> list[Change]:
     """Return an unchanged row with a note for each job that has gone from `owner` to the files of another owner."""
-    holders = {holder for holder in adoption.taken_over.values() if holder and not holder.startswith(CRONTAB_OWNER)}
+    holders = {holder for holder in adoption.taken_over.values() if _is_of_files(holder)}
     holders -= {holder for holder in holders if _is_renamed(adoption, existing, owner, holder)}
     return [
         {"job": key, "action": "unchanged", "notes": [_note(key, owner, holder)]}
         for key, holder in adoption.taken_over.items()
-        if holder in holders and any(each == owner or source.may_have_had(each) for each in _file_owners(options, key))
+        if holder in holders and _has_had(options, key, source, owner)
     ]
+
+
+def _is_of_files(holder: str) -> bool:
+    return bool(holder) and not holder.startswith(CRONTAB_OWNER)
 
 
 def _is_renamed(adoption: Adoption, existing: Sequence[Row], owner: str, holder: str) -> bool:
@@ -42,15 +67,15 @@ def _is_renamed(adoption: Adoption, existing: Sequence[Row], owner: str, holder:
     return not owner.startswith(CRONTAB_OWNER) and not has_jobs and keys == set(map(key_of, adoption.jobs))
 
 
-def _file_owners(options: Options, key: str) -> set[str]:
-    """Return the owners whose files have had the job, as far as its revisions are kept."""
+def _has_had(options: Options, key: str, source: Source, owner: str) -> bool:
+    """Return whether this crontab has had the job, as far as the job's revisions are kept."""
     try:
         answer: RevisionList = options.get(job_path(key, "/revisions"))
     except Refused as error:
         if error.code != "not_found":  # the job is gone, or the node is too old for revisions
             raise
-        return set()
-    return {revision["source"] for revision in answer["revisions"]}
+        return False
+    return any(each["source"] == owner or source.may_have_had(each["source"]) for each in answer["revisions"])
 
 
 def _note(key: str, owner: str, holder: str) -> str:

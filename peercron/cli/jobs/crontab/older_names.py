@@ -31,7 +31,7 @@ def with_older_names(crontab: CrontabFile, present: Collection[str], own: str = 
 def jobs_to_print(options: Options, crontabs: dict[str, CrontabFile]) -> dict[str, list[dict[str, Any]]]:
     """Return the jobs of each owner for a jobs.toml. Asks the cluster only if a line once had another name.
 
-    If no node answers, such a job gets `moved_from`, so that `apply` renames the job of an earlier import.
+    If no node answers, such a job has its older name, and the newer one in `moved_from`. So `apply` finds either job.
     """
     if not any(each.report.older_names for each in crontabs.values()):
         return {owner: list(each.report.jobs) for owner, each in crontabs.items()}
@@ -46,4 +46,4 @@ def jobs_to_print(options: Options, crontabs: dict[str, CrontabFile]) -> dict[st
 
 def _with_moved_from(crontab: CrontabFile, job: dict[str, Any]) -> dict[str, Any]:
     older = crontab.report.older_names.get(job["name"])
-    return job | {"moved_from": older} if older else job
+    return job | {"name": older, "moved_from": job["name"]} if older else job

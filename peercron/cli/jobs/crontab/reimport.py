@@ -8,7 +8,7 @@ host.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from itertools import count
@@ -111,7 +111,7 @@ class Source:
 
     def other_host(self, owner: str) -> str:
         """If `owner` names the same user and path as this source but another host, return that host. Else return ""."""
-        host = owner.removeprefix(_SCHEME).partition("/")[0].rpartition("@")[2]
+        host = _host_of(owner)
         return host if host != self.host and replace(self, host=host).owner == owner else ""
 
 
@@ -193,6 +193,31 @@ def without_clashes(adoptions: Sequence[Adoption], existing: Sequence[Row]) -> l
         settled.append(replace(adoption, jobs=tuple(jobs), taken_over=taken_over))
     present = {key_of(job) for adoption in settled for job in adoption.jobs}
     return [replace(each, gone=tuple(key for key in each.gone if key not in present)) for each in settled]
+
+
+def twins(adoption: Adoption, others: Sequence[Row], source: Source) -> Iterator[tuple[Row, Row]]:
+    """Yield each new job with one of `others` that has its user and command, and is from no other host.
+
+    That job may be the line's own: a job keeps its name when its line is edited, so the name no longer follows from it.
+    """
+    by_work: dict[_Work, list[Row]] = {}
+    for row in others:
+        if not (owner := row.get("owner", "")).startswith(_SCHEME) or _host_of(owner) == source.host:
+            by_work.setdefault(_work(row), []).append(row)
+    present = adoption.kept | adoption.taken_over.keys()
+    new = [job for job in adoption.jobs if key_of(job) not in present and _work(job) in by_work]
+    for key in ("schedule", None):
+        for job in list(new):
+            rows = by_work[_work(job)]
+            same = (row for row in rows if key is None or row.get(key) == job.get(key))
+            if found := next((row for row in same if _may_run_on(row, job.get("nodes"))), None):
+                rows.remove(found)
+                new.remove(job)
+                yield job, found
+
+
+def _host_of(owner: str) -> str:
+    return owner.removeprefix(_SCHEME).partition("/")[0].rpartition("@")[2]
 
 
 def key_of(job: Row) -> str:

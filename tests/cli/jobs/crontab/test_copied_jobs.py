@@ -29,6 +29,10 @@ def copy_to_git(shell: Shell, *commands: str, **changes: str) -> None:
     shell.ok("apply", "-f", "-", "--prune", stdin=json.dumps({"owner": "git", "jobs": jobs}))
 
 
+def warnings_of_import(shell: Shell, tab: Path) -> str:
+    return shell("crontab", "import", str(tab), "--apply", "--tz=UTC", "--host=web1", "--user=ann", "--yes").stderr
+
+
 def owners(shell: Shell) -> dict[str, str]:
     return {job["shell"]: job["owner"].removeprefix("crontab://").split("/")[0] for job in shell.json("job", "list")}
 
@@ -94,3 +98,45 @@ def test_the_advice_takes_the_job_back(shell: Shell, tab: Path, monkeypatch: pyt
     shell.ok("job", "edit", name, "--yes")
     assert STAYS not in import_into(shell, tab)
     assert owners(shell) == {"first": "ann@web1", "second": "ann@web1"}
+
+
+@pytest.mark.parametrize("flags", [(), ("--owner", "ann@web1")])
+def test_the_copied_job_of_an_edited_line_gets_no_twin(shell: Shell, tab: Path, flags: tuple[str, ...]) -> None:
+    import_into(shell, tab, *flags)
+    tab.write_text(f"0 7 * * * first\n{SECOND}")
+    import_into(shell, tab, *flags)
+    copy_to_git(shell, "first")
+    assert STAYS in import_into(shell, tab, *flags)
+    assert len(shell.json("job", "list")) == 2
+
+
+@pytest.mark.parametrize("lines", ["0 7 * * * first\n", f"{FIRST}0 7 * * * first\n"])
+def test_a_line_that_may_be_new_gets_its_job_and_a_warning_unless_the_copy_has_its_own_line(
+    shell: Shell, tab: Path, lines: str
+) -> None:
+    import_into(shell, tab)
+    copy_to_git(shell, "first")
+    tab.write_text(lines + SECOND)
+    assert ("both run" in warnings_of_import(shell, tab)) == (FIRST not in lines)
+    assert len(shell.json("job", "list")) == 3
+
+
+def test_an_edited_line_of_a_renamed_file_gets_a_warning(shell: Shell, tab: Path) -> None:
+    import_into(shell, tab)
+    tab.write_text(f"0 7 * * * first\n{SECOND}")
+    import_into(shell, tab)
+    assert warnings_of_import(shell, tab.rename(tab.with_name("moved"))).count("both run") == 1
+
+
+def test_a_printed_file_that_doubles_the_job_of_an_edited_line_gets_a_note_whose_advice_works(
+    shell: Shell, tab: Path
+) -> None:
+    import_into(shell, tab)
+    tab.write_text(f"0 7 * * * first\n{SECOND}")
+    import_into(shell, tab)
+    printed = shell.ok("crontab", "import", str(tab), "--owner", "git", "--host", "web1", "--user", "ann")
+    ((new, old),) = re.findall(
+        r"(?s)(first-\w+).*?equals job (\S+) .*both run", shell("plan", "-f", "-", stdin=printed).output
+    )
+    shell.ok("apply", "-f", "-", stdin=printed.replace(new, old))
+    assert [job["owner"] for job in shell.json("job", "list")] == ["git", "git"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tomllib
 
 import pytest
@@ -67,8 +68,10 @@ def test_commands_with_the_same_program_keep_the_names_that_tell_them_apart():
     assert [each[:25] for each in slugs(commands).values()] == [f"php-var-www-html-shop-{n}" for n in ("one", "two")]
 
 
-def print_without_node(shell, file):
-    return shell.ok("crontab", "import", str(file), "--timeout", "0.1s", PEERCRON_ADDR=f"127.0.0.1:{free_port()}")
+def print_without_node(shell, file, *flags):
+    return shell.ok(
+        "crontab", "import", str(file), *flags, "--timeout", "0.1s", PEERCRON_ADDR=f"127.0.0.1:{free_port()}"
+    )
 
 
 def names(shell):
@@ -77,11 +80,7 @@ def names(shell):
 
 def import_with_older_names(shell, file):
     """Import as releases up to 0.6.0 did. Returns the names."""
-    printed = print_without_node(shell, file)
-    for job in tomllib.loads(printed)["jobs"]:
-        printed = printed.replace(f'moved_from = "{job["moved_from"]}"\n', "")
-        printed = printed.replace(f'"{job["name"]}"', f'"{job["moved_from"]}"')
-    shell.ok("apply", "-f", "-", stdin=printed)
+    shell.ok("apply", "-f", "-", stdin=re.sub(r"(?m)^moved_from = .*\n", "", print_without_node(shell, file)))
     assert all(name.startswith(OLD_START) for name in names(shell))
     return names(shell)
 
@@ -107,11 +106,19 @@ def test_a_printed_file_has_the_names_of_an_earlier_import_and_new_names_for_new
     assert ([kept["name"]], new["name"][:-6], "moved_from" in kept | new) == (before, "new-sh-", False)
 
 
-def test_a_file_that_was_printed_without_a_node_renames_the_job_of_an_earlier_import_and_makes_no_twin(
-    shell: Shell, tmp_path
-):
+@pytest.mark.parametrize("flags", [(), ("--owner", "git")])
+def test_a_file_that_was_printed_without_a_node_keeps_the_job_of_an_earlier_import(shell: Shell, tmp_path, flags):
     (tmp_path / "a").write_text(LINE)
-    import_with_older_names(shell, tmp_path / "a")
+    before = import_with_older_names(shell, tmp_path / "a")
+    shell.ok("apply", "-f", "-", stdin=print_without_node(shell, tmp_path / "a", *flags))
+    assert names(shell) == before
+
+
+def test_a_file_that_was_printed_without_a_node_makes_no_twin_of_a_job_with_the_newer_name(shell: Shell, tmp_path):
+    (tmp_path / "a").write_text(LINE)
+    shell.ok("crontab", "import", str(tmp_path / "a"), "--apply")
     uids = list(shell.node.state.jobs)
+    planned = shell("plan", "-f", "-", stdin=print_without_node(shell, tmp_path / "a", "--owner", "git"))
+    assert "both run" in planned.output
     shell.ok("apply", "-f", "-", stdin=print_without_node(shell, tmp_path / "a"))
     assert list(shell.node.state.jobs) == uids
