@@ -87,7 +87,7 @@ def exit_code(error: PeercronError) -> int:
 def _advice(error: PeercronError, options: Options) -> str | None:
     if isinstance(error, Conflict):
         return error.advice
-    lacks_token = error.code == "unauthenticated" or (error.code == "bad_request" and "uses TLS" in error.message)
+    lacks_token = error.code == "unauthenticated" or _lacks_tls(error)
     if lacks_token and options.token_file is not None and _is_empty_file(options.token_file):
         return f"the token file {options.token_file} is empty; write an access token to it"
     if error.code == "unreachable" and not options.given_addresses and os.path.exists("peercron-data/node.json"):
@@ -97,6 +97,20 @@ def _advice(error: PeercronError, options: Options) -> str | None:
 
         return advice_on_this_host(error.code) or _ADVICE.get(error.code)
     return _ADVICE.get(error.code)
+
+
+def _lacks_tls(error: PeercronError) -> bool:
+    return error.code == "bad_request" and "uses TLS" in error.message
+
+
+def _message(error: PeercronError, options: Options) -> str:
+    """Return the text for people. A user who cannot read the service's settings asks without TLS, but lacks a token."""
+    if _lacks_tls(error) and not (options.given_addresses or options.token_file or options.access_token()):
+        from peercron.cli.service.installed_node import ONLY_ROOT, is_closed_to_user
+
+        if is_closed_to_user():
+            return ONLY_ROOT
+    return error.message
 
 
 def _is_empty_file(path: str) -> bool:
@@ -121,7 +135,7 @@ def print_error(error: PeercronError, options: Options) -> None:
         body = {"code": error.code, "detail": error.message, "retryable": error.retryable, "errors": errors}
         click.echo(json.dumps(body), err=True)
         return
-    for line in options.zone.sentences(error.message).splitlines():
+    for line in options.zone.sentences(_message(error, options)).splitlines():
         print_line(f"peercron: {line}", err=True)
     for advice in filter(None, [_advice(error, options), *getattr(error, "__notes__", ())]):
         click.echo(fitted(f"  {advice}", options, err=True, indent=2), err=True)

@@ -23,6 +23,7 @@ from peercron.system.net.node_urls import is_host_alone, node_url
 
 #: These settings decide the address of a node.
 ADDRESS_KEYS: Final = ("peers", "join", "self", "http", "expect")
+ONLY_ROOT: Final = "only root can use the node of this host without an access token"
 
 
 @dataclass(frozen=True)
@@ -56,7 +57,7 @@ class InstalledNode:
         if self.secret:
             return Connection(urls, timeout_s, or_pin(token, self._pin) if token else self._credential, cacert)
         if self.has_auto_tls and not token and not cacert:
-            raise Refused("unauthenticated", "only root can use the node of this host without an access token")
+            raise Refused("unauthenticated", ONLY_ROOT)
         return Connection(urls, timeout_s, token, cacert)
 
     def _credential(self) -> str:
@@ -114,6 +115,15 @@ def _content(path: Path) -> bytes:
         return path.read_bytes().strip()
     except OSError:
         return b""
+
+
+def is_closed_to_user() -> bool:
+    """Return whether this host has a member whose service the user cannot use without an access token."""
+    host = hosts.this_host()
+    try:
+        return not host.is_root() and MEMBER in installed_services(host)
+    except OSError:
+        return False
 
 
 def advice_on_this_host(code: str) -> str:

@@ -76,8 +76,11 @@ def test_another_user_is_told_so_if_only_root_can_read_the_settings(host, capsys
     error = Refused("bad_request", json.loads(body)["detail"])
     print_error(error, Options())
     print_steps_of_error(Options(), error)
-    (_, *advice) = capsys.readouterr().err.splitlines()
+    (first, *advice) = capsys.readouterr().err.splitlines()
+    assert first == "peercron: only root can use the node of this host without an access token"
     assert [line.split(",")[0] for line in advice] == ["  use sudo"]
+    print_error(error, Options(token=TOKEN))
+    assert "begins with https://" in capsys.readouterr().err
 
 
 def test_a_worker_names_its_voters(host):
