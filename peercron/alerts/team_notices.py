@@ -5,7 +5,6 @@ A notice that they may not see still arrives, without names and details. So no a
 
 from __future__ import annotations
 
-from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from peercron.core.access import Rights, rights_from
@@ -34,7 +33,15 @@ def rights_of_teams(teams: frozenset[str]) -> Rights:
 
 
 def shown_to(state: ClusterState, teams: frozenset[str], notice: Notice) -> Shown:
-    """Return a notice for a channel of these teams. Only an administrator sends them a problem that is of no team."""
+    """Return a notice for a channel of these teams, with the name by which its receiver pairs the begin and the end."""
+    shown, visible = _limited(state, teams, notice)
+    name = notice.alias or notice.problem.first_subject or notice.problem.subject
+    first = name if name != shown.problem.subject or name == notice.problem.first_subject else ""
+    return Shown(replace(shown, problem=replace(shown.problem, first_subject=first, aliases=())), visible)
+
+
+def _limited(state: ClusterState, teams: frozenset[str], notice: Notice) -> Shown:
+    """Return what these teams may see of a notice. Only an administrator sends them a problem that is of no team."""
     if not teams:
         return Shown(notice, state)
     problem = notice.problem
@@ -49,8 +56,7 @@ def shown_to(state: ClusterState, teams: frozenset[str], notice: Notice) -> Show
         return Shown(_without_details(sight, notice), None)
     runs = tuple(filter(sight.run, problem.runs))
     count = problem.runs_count - (len(problem.runs) - len(runs))
-    first = problem.first_subject if sight.key(problem.first_subject) else ""
-    return Shown(replace(notice, problem=replace(problem, runs=runs, runs_count=count, first_subject=first)), visible)
+    return Shown(replace(notice, problem=replace(problem, runs=runs, runs_count=count)), visible)
 
 
 def _namespaces_in(state: ClusterState, problem: OpenAlert) -> set[str]:
@@ -60,11 +66,11 @@ def _namespaces_in(state: ClusterState, problem: OpenAlert) -> set[str]:
 
 
 def _without_details(sight: Sight, notice: Notice) -> Notice:
-    """Return a notice that keeps only visible names. `first_subject` still tells the receiver's incidents apart."""
+    """Return a notice that keeps only visible names."""
     problem = notice.problem
-    first, subject = problem.first_subject, problem.subject
-    first = first if sight.key(first) else ""
-    if "/" not in subject or not sight.key(subject):
-        first, subject = first or blake2b((problem.first_subject or subject).encode(), digest_size=8).hexdigest(), first
-    bare = OpenAlert(problem.kind, subject or ELSEWHERE, problem.since_ms, problem.since_ms, 1, first_subject=first)
+    first = problem.first_subject if sight.key(problem.first_subject) else ""
+    subject = problem.subject if "/" in problem.subject and sight.key(problem.subject) else first or ELSEWHERE
+    bare = OpenAlert(
+        problem.kind, subject, problem.since_ms, problem.since_ms, 1, first_since_ms=problem.first_since_ms
+    )
     return Notice(notice.kind, bare, notice.at_ms, WHOM_TO_ASK if notice.kind is NoticeKind.ENDED else "")

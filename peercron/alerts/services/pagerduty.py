@@ -9,6 +9,7 @@ from peercron.alerts.details import clipped
 from peercron.alerts.message import Entry, Message
 from peercron.alerts.services.webhook import notice_json
 from peercron.alerts.wording import OVER, title_of
+from peercron.core.model.alerts import incident_of
 
 URL: Final = "https://events.pagerduty.com/v2/enqueue"
 #: Maximum number of notices in a message. Each notice takes one request, and a channel usually gets at most one
@@ -24,7 +25,7 @@ TEXT_CHARS_MAX: Final = 40_000
 def event_of(routing_key: str, message: Message, entry: Entry) -> dict[str, Any]:
     """Return the event for one notice of a message. It says the same however many notices the message has."""
     notice, problem, node = entry.notice, entry.notice.problem, entry.details.node
-    key = f"{problem.kind.value} {problem.first_subject or problem.subject} {problem.since_ms}"
+    key = " ".join(map(str, incident_of(problem)))
     details = notice_json(entry) | {"text": entry.text(), "cluster": message.cluster, "node": node}
     payload = _payload(f"[{message.cluster}] {title_of(notice)}", node or message.cluster, details) | {
         "severity": "error",

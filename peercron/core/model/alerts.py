@@ -229,6 +229,15 @@ class OpenAlert:
     rejected_by: tuple[str, ...] = since(4, default=())
     #: The subject with which the problem opened, and under which other services know it. Empty: it has not changed.
     first_subject: str = since(5, default="")
+    #: (channel, the name under which it knows the problem), for each channel that might not see the first subject.
+    aliases: tuple[tuple[str, str], ...] = since(7, default=())
+    #: `since_ms` as other services know it. 0: no rewind of the time has changed it.
+    first_since_ms: int = since(7, default=0)
+
+
+def incident_of(problem: OpenAlert) -> tuple[ProblemKind, str, int]:
+    """Return the kind, the subject and the time with which a problem has opened. They stay the same until its end."""
+    return problem.kind, problem.first_subject or problem.subject, problem.first_since_ms or problem.since_ms
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,3 +286,5 @@ class Notice:
     at_ms: int
     #: Why the problem is over, as a reason code. ENDED always has one.
     why: str = since(4, default="")
+    #: The channel's entry in `OpenAlert.aliases`. Empty: it has none.
+    alias: str = since(7, default="")

@@ -165,3 +165,74 @@ async def test_a_move_between_teams_says_where_alerts_mails_and_pings_still_go(t
         "mailto: its output still goes to shop@example.org, as in namespace shop",
         "ping: its runs are still reported to the same URL as in namespace shop",
     ]
+
+
+@pytest.fixture(params=["pagerduty", "webhook"])
+async def incidents(request, teams, tmp_path):
+    """Make shop-chat a channel that pairs alerts by a key. Returns a function for its new events: (is open, key)."""
+    (tmp_path / "key").write_text("0123456789abcdef")
+    await teams.channel("shop-chat", kind=request.param, file=str(tmp_path / "key"))
+
+    async def events():
+        bodies = (await teams.heard())["shop-chat"]
+        if request.param == "pagerduty":
+            return [(each["event_action"] == "trigger", each["dedup_key"]) for each in bodies]
+        return [
+            (each["what"] == "opened", f"{each.get('first_subject', each['subject'])} {each['since']}")
+            for body in bodies
+            for each in body["notices"]
+        ]
+
+    return events
+
+
+@pytest.mark.parametrize(("before", "after"), [([], ["shop-chat"]), (["shop-chat"], [])])
+async def test_an_incident_ends_with_its_key_after_its_channel_has_changed_hands(teams, incidents, before, after):
+    await teams.allow("shop", channels=before)
+    await teams.fail("billing/invoice", notify=["shop-chat"])
+    ((is_open, key),) = await incidents()
+    assert (is_open, "billing" in key) == (True, not before)
+    await teams.allow("shop", channels=after)
+    await teams.node.finish_attempt(await teams.start("billing/invoice"))
+    assert await incidents() == [(False, key)]
+
+
+async def test_an_incident_of_workers_ends_with_its_key_after_they_have_changed_hands(teams, incidents):
+    await teams.route("shop-chat")
+    await teams.lose("billing-1")
+    ((_, key),) = await incidents()
+    assert "billing" not in key
+    await teams.allow("shop", workers=["billing-hosts"], channels=["shop-chat"])
+    await teams.ask("DELETE", "/v1/workers/billing-1")
+    assert await incidents() == [(False, key)]
+
+
+async def test_an_incident_ends_with_its_key_after_its_job_has_moved_twice(teams, incidents):
+    await teams.fail("billing/invoice", notify=["billing-chat"])
+    await teams.ask("POST", "/v1/jobs/billing%2Finvoice:move", {"namespace": "shop", "name": "invoice"})
+    await teams.job("shop/invoice", notify=["shop-chat"])
+    ((_, key),) = await incidents()
+    assert "billing" not in key
+    await teams.ask("POST", "/v1/jobs/shop%2Finvoice:move", {"namespace": "shop", "name": "bill"})
+    await teams.node.finish_attempt(await teams.start("shop/bill"))
+    assert await incidents() == [(False, key)]
+
+
+async def test_an_incident_that_is_over_before_it_is_sent_has_one_key_for_the_present_owners(teams, incidents):
+    await teams.allow("shop", channels=[])
+    await teams.fail("billing/invoice", notify=["shop-chat"])
+    await teams.node.finish_attempt(await teams.start("billing/invoice"))
+    await teams.allow("shop", channels=["shop-chat"])
+    (_, key), end = await incidents()
+    assert (end, "billing" in key) == ((False, key), False)
+
+
+@pytest.mark.parametrize("level", [6, 7])
+async def test_an_incident_of_level_6_keeps_its_key(teams, incidents, level):
+    teams.node.state.level = 6
+    await teams.fail("billing/invoice", notify=["shop-chat"])
+    ((_, key),) = await incidents()
+    assert "billing/invoice " in key
+    teams.node.state.level = level
+    await teams.node.finish_attempt(await teams.start("billing/invoice"))
+    assert await incidents() == [(False, key)]

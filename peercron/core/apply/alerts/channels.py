@@ -10,6 +10,7 @@ from peercron.core.apply.alerts.notices import (
     note_drop,
     note_rejection,
     revoke_all_clears,
+    settle_aliases,
 )
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
@@ -119,6 +120,8 @@ def begin_message(state: ClusterState, command: BeginMessage) -> Verdict:
     if not channel.sending:
         last = min(command.through, next(reversed(state.notices.get(command.name, {})), 0))
         channel = state.channels[command.name] = replace(channel, sending=last)
+        if state.level in rules.TEAM_ALERTS:
+            settle_aliases(state, command.name)
     return Done(state.index, channel.sending)
 
 

@@ -7,8 +7,9 @@ from collections.abc import Mapping, Sequence
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INCIDENT_ENDS_MAX
-from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind, problem_id
+from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind, incident_of, problem_id
 from peercron.core.queries.alerts.recipients import has_room, kinds_open
+from peercron.core.queries.alerts.teams import alias_for
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 
@@ -35,7 +36,30 @@ def add_notices(
         waiting = state.notices.setdefault(name, {})
         # `channel.told` is the highest number of a sent or discarded notice. A new notice must not reuse such a number.
         number = max(channel.told, next(reversed(waiting), 0)) + 1
-        waiting[number] = Notice(kind, problem, state.now_ms, str(why))
+        waiting[number] = Notice(kind, problem, state.now_ms, str(why), dict(problem.aliases).get(name, ""))
+
+
+def with_alias(problem: OpenAlert, channel: str, alias: str) -> OpenAlert:
+    others = tuple([each for each in problem.aliases if each[0] != channel])
+    aliases = (*others, (channel, alias)) if alias else others
+    return problem if aliases == problem.aliases else replace(problem, aliases=aliases)
+
+
+def settle_aliases(state: ClusterState, channel: str) -> None:
+    """Settle the names under which a channel knows the problems that its new message opens.
+
+    The channel or the subject may change hands later. The receiver must still get the end under the same name.
+    """
+    waiting, aliases = state.notices.get(channel, {}), {}
+    for number, notice in waiting.items():
+        incident = incident_of(notice.problem)
+        if notice.kind is NoticeKind.OPENED and number <= state.channels[channel].sending:
+            aliases[incident] = alias_for(state, channel, notice.problem)
+            name = problem_id(notice.problem.kind, notice.problem.subject)
+            if name in state.problems and incident_of(state.problems[name]) == incident:
+                state.problems[name] = with_alias(state.problems[name], channel, aliases[incident])
+        if aliases.get(incident, notice.alias) != notice.alias:
+            waiting[number] = replace(notice, alias=aliases[incident])
 
 
 def has_room_for(state: ClusterState, name: str, kind: NoticeKind) -> bool:

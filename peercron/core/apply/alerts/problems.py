@@ -10,6 +10,7 @@ from peercron.core.apply.alerts.notices import (
     ending,
     has_room_for,
     waiting_notices,
+    with_alias,
     withdraw,
     withdraw_past_failures,
 )
@@ -29,6 +30,7 @@ from peercron.core.queries.alerts.recipients import (
     times_in_a_row,
     untold_channels,
 )
+from peercron.core.queries.alerts.teams import alias_for
 from peercron.core.queries.slots.rewinds import set_now_ms
 from peercron.core.reasons import coded, coded_again, shortened
 from peercron.core.row_copies import replace
@@ -145,6 +147,8 @@ def tell_what_is_due(state: ClusterState, problem: OpenAlert) -> None:
     if channels := untold_channels(state, problem, state.now_ms):
         told = (*problem.told, *channels)
         problem = replace(problem, told=told, told_ms=problem.told_ms or state.now_ms)
+        for name in channels if state.level in rules.TEAM_ALERTS else ():  # in case the first notice is dropped
+            problem = with_alias(problem, name, alias_for(state, name, problem))
         for name in channels if problem.kind is ProblemKind.FLAPPING else ():
             withdraw_past_failures(state, name, problem.subject)
         add_notices(state, NoticeKind.OPENED, problem, channels)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from hashlib import blake2b
+
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import OF_GROUPS, OF_JOBS, OF_QUEUES, ProblemKind
+from peercron.core.model.alerts import OF_GROUPS, OF_JOBS, OF_QUEUES, OpenAlert, ProblemKind
 from peercron.core.queries.namespaces import teams_of_group
 from peercron.core.queries.nodes.workers import worker_named
 
@@ -21,3 +23,15 @@ def teams_of_problem(state: ClusterState, kind: ProblemKind, subject: str) -> li
         return teams_of_group(state, subject)
     worker = worker_named(state, subject) if kind is ProblemKind.REPEATS else None
     return teams_of_group(state, worker.group) if worker is not None else []
+
+
+def alias_for(state: ClusterState, channel: str, problem: OpenAlert) -> str:
+    """Return the name that a channel gets in place of the problem's first subject, or "" if it may see that."""
+    teams, names = teams_of_channel(state, channel), (problem.first_subject or problem.subject, problem.subject)
+    if not teams:
+        return ""
+    first, present = [teams_of_problem(state, problem.kind, name) for name in names]
+    if teams.intersection(first) or not (first or present):
+        return ""
+    is_seen = teams.intersection(present) or not present
+    return problem.subject if is_seen else blake2b(names[0].encode(), digest_size=8).hexdigest()

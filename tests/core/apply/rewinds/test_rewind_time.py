@@ -8,11 +8,15 @@ from typing import get_args, get_type_hints
 
 import pytest
 
+from peercron.alerts.message import message_of
+from peercron.alerts.services.pagerduty import event_of
 from peercron.core.apply import apply
+from peercron.core.apply.alerts.problems import close_problem
 from peercron.core.apply.rewinds.timestamps import TIMESTAMPS
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.rewinds import RewindTime
+from peercron.core.model.alerts import Channel, ChannelKind, OpenAlert, ProblemKind, problem_id
 from peercron.core.model.jobs import Definition
 from tests.core.builders import HOUR, NOW, cluster, done, internal_error, refused
 from tests.core.invariants import History
@@ -49,7 +53,7 @@ MOVED = {
     "Cursor.last_origin_ms",
 }
 DATES = {"Run.slot_ms", "Flow.slot_ms", "JoinSlot.slot_ms", "UpstreamEnd.slot_ms", "Rewind.from_ms", "Rewind.to_ms"}
-DATES |= {"Pause.end_ms"}
+DATES |= {"Pause.end_ms", "OpenAlert.first_since_ms"}
 
 
 def unhandled(kind, *, is_reached=True):
@@ -94,3 +98,17 @@ def test_random_commands_around_rewinds_keep_the_invariants(seed, some):
             done(state, RewindTime(state.now_ms, now_ms), now_ms)
             assert (state.last_token, set(state.runs), state.leases) == kept
             assert max([now_ms, *[cursor.after_ms for cursor in state.cursors.values()]]) == state.now_ms == now_ms
+
+
+@pytest.mark.parametrize("level", [6, 7])
+@pytest.mark.parametrize("kind", [ProblemKind.FAILED, ProblemKind.NO_SUCCESS])
+def test_an_incident_keeps_its_key_through_rewinds_from_level_7_on(kind, level):
+    state = cluster("a")
+    state.level, state.now_ms, state.channels["ops"] = level, HOUR, Channel(ChannelKind.PAGERDUTY, file="/key")
+    problem = state.problems[problem_id(kind, "default/a")] = OpenAlert(kind, "default/a", HOUR, HOUR, 1, told=("ops",))
+    for to_ms in (2 * NOW, NOW):
+        done(state, RewindTime(state.now_ms, to_ms), to_ms)
+    close_problem(state, kind, "default/a")
+    message = message_of(state, "peercron", "ops", state.notices["ops"])
+    (event,) = [event_of("key", message, entry) for entry in message.entries]
+    assert event["dedup_key"] == f"{kind} default/a {problem.since_ms if level == 7 else state.now_ms}"
