@@ -11,12 +11,12 @@ class NotSent(Exception):
     """The receiver has not confirmed the whole message. The error says why.
 
     `retry_after_s`: the pause that the receiver has asked for. 0: none. `is_temporary`: a mail server has asked for a
-    later try, as greylisting does.
+    later try, as greylisting does. `status`: the HTTP status of the answer, if it is known.
     """
 
-    def __init__(self, why: str, retry_after_s: float = 0.0, *, is_temporary: bool = False) -> None:
+    def __init__(self, why: str, retry_after_s: float = 0.0, *, is_temporary: bool = False, status: int = 0) -> None:
         super().__init__(why)
-        self.retry_after_s, self.is_temporary = retry_after_s, is_temporary
+        self.retry_after_s, self.is_temporary, self.status = retry_after_s, is_temporary, status
 
 
 class Rejected(NotSent):

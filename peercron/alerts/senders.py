@@ -3,20 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+import codecs
 import hashlib
 import hmac
 import io
 import json
+import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import aiohttp
 
 from peercron.alerts.daemon_threads import in_daemon_thread
-from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent, Rejected, ServerUnusable, TooLarge
+from peercron.alerts.failures import (
+    MeansMissing,
+    NotHandedOver,
+    NotSent,
+    Rejected,
+    ServerUnusable,
+    TooLarge,
+)
 from peercron.alerts.mail import MailSettings, send_mail
 from peercron.alerts.message import Message, in_place_of
 from peercron.alerts.run_command import run_command
@@ -33,6 +43,8 @@ from peercron.system.host.references import Unresolved, resolve_reference
 from peercron.system.net.retry_after import retry_after_s
 from peercron.system.net.tls.extra_authorities import trust_for
 from peercron.system.text.decoding import without_byte_order_mark
+
+log = logging.getLogger(__name__)
 
 #: The time limit for sending a message is SEND_S, plus NOTICE_S for each notice in it. The shell command of a channel
 #: is killed after SEND_S, whatever the number of notices.
@@ -182,8 +194,7 @@ async def _slack(outbox: Outbox, delivery: Delivery) -> str:
 
 async def _discord(outbox: Outbox, delivery: Delivery) -> str:
     url = discord.with_confirmation(await _secret_target(delivery.channel))
-    answer = await _post(outbox, ChannelKind.DISCORD, url, await asyncio.to_thread(discord.body_of, delivery.message))
-    return answer.partition(": {")[0]  # the JSON only repeats the message
+    return await _post(outbox, ChannelKind.DISCORD, url, await asyncio.to_thread(discord.body_of, delivery.message))
 
 
 async def _teams(outbox: Outbox, delivery: Delivery) -> str:
@@ -230,10 +241,20 @@ async def _webhook(outbox: Outbox, delivery: Delivery) -> str:
     channel, message = delivery.channel, delivery.message
     body = json.dumps(await asyncio.to_thread(webhook.body_of, message)).encode()
     headers = {"Content-Type": "application/json", "Idempotency-Key": message.id}
-    if channel.file:
-        key = (await _read(channel.file)).encode()
-        headers["X-Peercron-Signature-256"] = f"sha256={hmac.new(key, body, hashlib.sha256).hexdigest()}"
-    return await _request(outbox, ChannelKind.WEBHOOK, channel.target, body, headers)
+
+    async def post(key: str) -> str:
+        if channel.file:
+            headers["X-Peercron-Signature-256"] = f"sha256={hmac.new(key.encode(), body, hashlib.sha256).hexdigest()}"
+        return await _request(outbox, ChannelKind.WEBHOOK, channel.target, body, headers)
+
+    # The receiver's copy of the key may have the byte-order mark of the file, or not. The header takes one signature.
+    key = await _read(channel.file, keeps_mark=True) if channel.file else ""
+    try:
+        return await post(key)
+    except NotSent as failure:
+        if failure.status not in (401, 403) or not key.startswith("\ufeff"):
+            raise
+    return await post(await _read(channel.file))
 
 
 async def _pagerduty(outbox: Outbox, delivery: Delivery) -> str:
@@ -316,19 +337,20 @@ async def _secret_target(channel: Channel) -> str:
     return await _read(channel.file) if channel.file else channel.target
 
 
-async def _read(path: str) -> str:
+async def _read(path: str, *, keeps_mark: bool = False) -> str:
     """Return the first non-empty line of a file with a secret, without the quotes around it. Raises MeansMissing."""
     try:
-        return await in_daemon_thread(_first_line, path)
+        return await in_daemon_thread(partial(_first_line, keeps_mark=keeps_mark), path)
     except (OSError, ValueError) as error:
         raise MeansMissing(str(error)) from None
 
 
-def _first_line(path: str) -> str:
+def _first_line(path: str, *, keeps_mark: bool) -> str:
     if not is_file(Path(path)):  # reading a pipe could wait for ever
         raise FileNotFoundError(f"there is no regular file {path}")
     with Path(path).open("rb") as file:
-        data = without_byte_order_mark(file.read(4 * (SECRET_BYTES_MAX + 2)))  # a character has at most 4 bytes
+        data = file.read(4 * (SECRET_BYTES_MAX + 2))  # a character has at most 4 bytes
+    data = data if keeps_mark and data.startswith(codecs.BOM_UTF8) else without_byte_order_mark(data)
     text = io.TextIOWrapper(io.BytesIO(data), encoding="utf-8").read(SECRET_BYTES_MAX + 1)
     secret = next((line for each in text.splitlines() if (line := each.strip(" \t\"'"))), "")
     if len(text) > SECRET_BYTES_MAX and len(text.lstrip().splitlines()) < 2:
@@ -370,8 +392,11 @@ async def _try(
         if verdict.status == 429:
             return answer, _pause_s(response.headers.get("Retry-After", ""))
         if verdict.status >= 300:
-            raise _REJECTIONS.get(verdict.status, NotSent)(answer, verdict.pause_s)
-        return answer, 0.0
+            raise _REJECTIONS.get(verdict.status, NotSent)(answer, verdict.pause_s, status=response.status)
+        if verdict.doubt:
+            log.warning("alert_not_confirmed", extra={"host": response.url.host, "reason": verdict.doubt})
+            return f"{answer}; the message counts as sent, but {verdict.doubt}", 0.0
+        return answer.partition(": {")[0] if kind is ChannelKind.DISCORD else answer, 0.0  # it repeats the message
 
 
 async def _content_of(response: aiohttp.ClientResponse) -> bytes:

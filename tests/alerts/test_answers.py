@@ -11,6 +11,7 @@ from aiohttp import test_utils, web
 from peercron.alerts import senders
 from peercron.alerts.message import Message
 from peercron.alerts.senders import NotSent, send
+from peercron.alerts.services.answers import verdict_of
 from peercron.core.model.alerts import Channel, ChannelKind
 
 MESSAGE = Message("id", "title", "text")
@@ -77,7 +78,6 @@ async def test_at_the_path_of_a_robot_every_error_code_is_a_failure(tell, path, 
         '{"errcode": 100000, "errmsg": "操作成功"}',
         '{"errcode": true}',
         '{"echo": {"errcode": 310000, "errmsg": "x"}}',
-        '{"ok": false}',
         '{"errcode": 310000',
         pytest.param('{"a":' * 3_000, id="deep"),
         pytest.param('{"errcode":' + "9" * 5_000 + "}", id="huge number"),
@@ -89,11 +89,49 @@ async def test_a_webhook_with_any_other_answer_has_told(tell, answer):
     assert await tell("webhook", answer) == f"HTTP 200: {answer[:300].strip()}"
 
 
-@pytest.mark.parametrize("kind", SERVICES)
-@pytest.mark.parametrize("answer", ['{"ok":false,"error":"not_authed"}', '{"success":false}', PAGE])
-async def test_a_service_that_denies_success_or_shows_a_web_page_has_not_told(tell, kind, answer):
-    with pytest.raises(NotSent, match=r"^HTTP 200: "):
-        await tell(kind, answer)
+@pytest.mark.parametrize("kind", ["webhook", *SERVICES])
+async def test_a_refusal_of_slack_is_a_failure_at_any_host(tell, kind):
+    with pytest.raises(NotSent, match=r"^HTTP 200: .*not_authed"):
+        await tell(kind, '{"ok":false,"error":"not_authed"}')
+
+
+@pytest.mark.parametrize("answer", ['{"ok":false,"error":"new"}', '{"success":false}', PAGE])
+@pytest.mark.parametrize(
+    ("kind", "host", "status"),
+    [
+        ("slack", "slack.com", 502),
+        ("slack", "hooks.slack.com", 502),
+        ("webhook", "hooks.slack.com", 502),
+        ("discord", "discord.com", 502),
+        ("teams", "shop.webhook.office.com", 502),
+        ("ntfy", "ntfy.sh", 502),
+        ("pagerduty", "shop.pagerduty.com", 502),
+        ("slack", "not-slack.com", 200),
+        ("slack", "slack.com.example.org", 200),
+    ],
+)
+def test_only_a_known_service_that_denies_success_or_shows_a_web_page_has_not_told(kind, host, status, answer):
+    assert verdict_of(ChannelKind(kind), f"https://{host}/a", 200, answer.strip()).status == status
+
+
+@pytest.mark.parametrize("kind", ["webhook", *SERVICES])
+@pytest.mark.parametrize(
+    "answer",
+    [
+        '{"ok": false}',
+        '{"ok": false, "error": "disk_full"}',
+        '{"success": false}',
+        '{"errcode": -1}',
+        '{"errcode": 100000, "errmsg": "queued"}',
+        '{"code": 11250, "msg": "stored"}',
+        PAGE,
+    ],
+)
+async def test_a_doubtful_answer_of_an_unknown_receiver_has_told_with_a_warning(tell, caplog, kind, answer):
+    is_doubtful = (kind, answer) != ("webhook", PAGE)
+    assert ("counts as sent" in await tell(kind, answer)) == is_doubtful
+    logged = {(each.msg, each.host) for each in caplog.records if each.name == senders.__name__}
+    assert logged == ({("alert_not_confirmed", "127.0.0.1")} if is_doubtful else set())
 
 
 @pytest.mark.parametrize("kind", ["webhook", *SERVICES])

@@ -9,6 +9,7 @@ import json
 import os
 import resource
 import threading
+from contextlib import nullcontext
 from dataclasses import replace
 from email import message_from_bytes
 from email.policy import default
@@ -218,11 +219,28 @@ async def test_the_file_of_a_url_may_come_from_windows(receiver, outbox, tmp_pat
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 async def test_the_file_of_a_key_loses_its_byte_order_mark(receiver, outbox, tmp_path, encoding):
     (tmp_path / "key").write_bytes("R0\r\n".encode(encoding))
-    for kind in (ChannelKind.PAGERDUTY, ChannelKind.WEBHOOK):
-        await send(outbox, Channel(kind, receiver.url, str(tmp_path / "key")), message())
-    (_, _, event), (_, headers, body) = receiver.got
-    assert json.loads(event)["routing_key"] == "R0"
-    assert headers["X-Peercron-Signature-256"] == f"sha256={hmac.new(b'R0', body, hashlib.sha256).hexdigest()}"
+    await send(outbox, Channel(ChannelKind.PAGERDUTY, receiver.url, str(tmp_path / "key")), message())
+    assert json.loads(receiver.got[0][2])["routing_key"] == "R0"
+
+
+@pytest.mark.parametrize(
+    ("encoding", "statuses", "keys"),
+    [
+        ("utf-8-sig", [200], ["\ufeffR0"]),
+        ("utf-8-sig", [401, 200], ["\ufeffR0", "R0"]),
+        ("utf-8-sig", [403, 403], ["\ufeffR0", "R0"]),
+        ("utf-8-sig", [500], ["\ufeffR0"]),
+        ("utf-16", [200], ["R0"]),
+        ("utf-8", [403], ["R0"]),
+    ],
+)
+async def test_the_key_of_a_webhook_keeps_its_mark_unless_refused(receiver, outbox, tmp_path, encoding, statuses, keys):
+    (tmp_path / "key").write_bytes("R0\r\n".encode(encoding))
+    receiver.answers = [(status, "") for status in statuses]
+    with pytest.raises(NotSent, match=f"HTTP {statuses[-1]}") if statuses[-1] != 200 else nullcontext():
+        await send(outbox, Channel(ChannelKind.WEBHOOK, receiver.url, str(tmp_path / "key")), message())
+    signatures = [f"sha256={hmac.new(key.encode(), receiver.got[0][2], hashlib.sha256).hexdigest()}" for key in keys]
+    assert [headers["X-Peercron-Signature-256"] for _, headers, _ in receiver.got] == signatures
 
 
 async def test_a_webhook_is_signed_and_names_each_notice(receiver: Receiver, outbox: Outbox, tmp_path: Path) -> None:

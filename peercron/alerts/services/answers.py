@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Container, Mapping
 from typing import Any, Final, NamedTuple
+from urllib.parse import urlsplit
 
 from peercron.alerts.services import teams
 from peercron.core.model.alerts import ChannelKind
@@ -20,6 +21,8 @@ class Verdict(NamedTuple):
     advice: str = ""
     #: The time for which the service takes no further request. 0: it has named none.
     pause_s: float = 0.0
+    #: Why an answer that counts as a success may be a refusal. A script may answer anything after doing its work.
+    doubt: str = ""
 
 
 _FAILED: Final = Verdict(502)
@@ -62,8 +65,10 @@ class _Form(NamedTuple):
     text_key: str
     #: Finds the path of such a robot in a URL.
     path: re.Pattern[str]
-    #: The error codes of such robots. Other receivers use the same keys for a success, with codes such as 1 or 200.
-    codes: tuple[Container[int], ...]
+    #: The errors with which such robots usually refuse a message.
+    known: Container[int]
+    #: Where their other codes lie. Other receivers use the same keys for a success, with any code.
+    ranges: tuple[Container[int], ...]
 
 
 _ERRCODE: Final = _Form(
@@ -71,6 +76,7 @@ _ERRCODE: Final = _Form(
     "errcode",
     "errmsg",
     re.compile(r"/(robot|cgi-bin/webhook)/send\?"),
+    {*_ERRORS[ChannelKind.DINGTALK], *_ERRORS[ChannelKind.WECOM], 40008, 40035, 43004, 44004, 93000, 300001, 300005},
     ({-1}, range(40_000, 1_000_000)),
 )
 _CODE: Final = _Form(
@@ -78,10 +84,18 @@ _CODE: Final = _Form(
     "code",
     "msg",
     re.compile("/open-apis/bot/"),
-    ({9499, 99991400}, range(11_200, 11_300), range(19_001, 19_100)),
+    {*_ERRORS[ChannelKind.FEISHU], 19001, 19002},
+    (range(11_200, 11_300), range(19_001, 19_100)),
 )
 _NUMBER: Final = lazy_pattern("-?[0-9]{1,18}")
 _SUCCESS: Final = lazy_pattern(r"\b(ok|success|successful|successfully)\b|成功", re.IGNORECASE)
+#: The text of a robot's code -1.
+_BUSY: Final = lazy_pattern("system busy|系统繁忙", re.IGNORECASE)
+#: The hosts whose answers are known. Any other host may be a script that takes the format of such a service.
+_SERVICES: Final = lazy_pattern(r"(.*\.)?((slack|discord|discordapp|office|pagerduty)\.com|ntfy\.sh)")
+_SLACK_ERRORS: Final = lazy_pattern(
+    "not_authed|invalid_auth|token_revoked|account_inactive|missing_scope|channel_not_found|not_in_channel|is_archived"
+)
 _WEB_PAGE: Final = lazy_pattern(r"<(!doctype html|html)\b", re.IGNORECASE)
 
 
@@ -92,16 +106,23 @@ def verdict_of(kind: ChannelKind, url: str, status: int, body: str) -> Verdict:
         return _of_robot(kind, status, fields)
     if status >= 300:
         return Verdict(status)
+    is_service, doubt = bool(_SERVICES.fullmatch(urlsplit(url).hostname or "")), ""
     for form in (_ERRCODE, _CODE):
-        if _is_error_of(form, url, fields):
+        code, text = _number(fields.get(form.code_key)), str(fields.get(form.text_key) or "")
+        if not code or _SUCCESS.search(text):
+            continue
+        if form.path.search(url) or (text and code in form.known) or (code == -1 and _BUSY.search(text)):
             return Verdict(_FAILED.status, f"a robot has refused the message; it needs a channel of kind {form.kinds}")
-    if kind is ChannelKind.WEBHOOK:  # its receiver may answer anything
-        return Verdict(status)
-    if _WEB_PAGE.match(body):
-        return Verdict(_FAILED.status, f"this is a web page, and no answer of {kind}; check the URL")
-    if fields.get("ok") is False or fields.get("success") is False:
-        return _FAILED
-    return Verdict(teams.status_in(body) if kind is ChannelKind.TEAMS and status == 200 else status)
+        if (text or form is _ERRCODE) and any(code in codes for codes in form.ranges):
+            doubt = f"if this is the error of a robot, it needs a channel of kind {form.kinds}"
+    if _WEB_PAGE.match(body) and (is_service or kind is not ChannelKind.WEBHOOK):
+        doubt = f"this is a web page, and no answer of {kind}; check the URL"
+    elif fields.get("ok") is False or fields.get("success") is False:
+        doubt = "the answer denies a success"
+        is_service |= bool(_SLACK_ERRORS.fullmatch(str(fields.get("error"))))
+    if doubt and is_service:
+        return Verdict(_FAILED.status, doubt)
+    return Verdict(teams.status_in(body) if kind is ChannelKind.TEAMS and status == 200 else status, doubt=doubt)
 
 
 def _of_robot(kind: ChannelKind, status: int, fields: Mapping[str, Any]) -> Verdict:
@@ -115,15 +136,6 @@ def _of_robot(kind: ChannelKind, status: int, fields: Mapping[str, Any]) -> Verd
     if status >= 300 or code == 0:
         return Verdict(status)
     return _FAILED if code else Verdict(_FAILED.status, f"this is no answer of {kind}; check the URL")
-
-
-def _is_error_of(form: _Form, url: str, fields: Mapping[str, Any]) -> bool:
-    """Return whether an answer is a robot's error. Behind a gateway, only its code and text tell that."""
-    code, text = _number(fields.get(form.code_key)), fields.get(form.text_key)
-    if not code or _SUCCESS.search(str(text)):
-        return False
-    is_worded = isinstance(text, str) or form is _ERRCODE
-    return bool(form.path.search(url)) or (is_worded and any(code in codes for codes in form.codes))
 
 
 def _fields_of(body: str) -> Mapping[str, Any]:

@@ -133,7 +133,7 @@ async def test_a_member_with_the_file_of_a_channel_sends_the_same_message(cluste
     leader, *_ = await cluster({}, {}, {})
     readers = []
 
-    def only_the_leader_lacks_it(path):
+    def only_the_leader_lacks_it(path, **_):
         readers.append(path)
         if len(readers) <= 2:  # for the message, and to hide the secret in its error
             raise FileNotFoundError(path)
