@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from peercron.alerts.failures import NotHandedOver, NotSent, Rejected, ServerUnusable
 from peercron.core.service_steps import advised, change_setting
 from peercron.system.config.mail_server import MailServer
+from peercron.system.net.tls.verification import verifying_context
 
 #: Answers to DATA that concern the sender or the login, not the mail.
 _NOT_OF_THE_MAIL: Final = frozenset({530, 535, 538})
@@ -60,7 +61,7 @@ def submit(server: MailServer, sender: str, addresses: Sequence[str], mail: byte
 def _connection(server: MailServer, limit_s: float) -> Iterator[smtplib.SMTP]:
     """Connect to a mail server, and send QUIT at the end. Errors of QUIT are ignored: the result is already known."""
     client = (
-        smtplib.SMTP_SSL(server.host, server.port, timeout=limit_s, context=ssl.create_default_context())
+        smtplib.SMTP_SSL(server.host, server.port, timeout=limit_s, context=verifying_context())
         if server.has_implicit_tls
         else smtplib.SMTP(server.host, server.port, timeout=limit_s)
     )
@@ -76,7 +77,7 @@ def _greet(client: smtplib.SMTP, server: MailServer) -> None:
     """Change to TLS and log in. Without a login, STARTTLS is optional and takes any certificate, as between servers."""
     client.ehlo_or_helo_if_needed()
     if not server.has_implicit_tls and client.has_extn("starttls"):
-        client.starttls(context=ssl.create_default_context() if server.user else None)
+        client.starttls(context=verifying_context() if server.user else None)
         client.ehlo_or_helo_if_needed()
     elif not server.has_implicit_tls and server.user:
         raise ConnectionError("the server offers no STARTTLS, and a password is never sent without TLS")

@@ -41,6 +41,7 @@ from peercron.errors import (
     Unreachable,
 )
 from peercron.system.net.tls.pinned_authority import fetch
+from peercron.system.net.tls.verification import verifying_context
 from peercron.system.redaction.credentials import shown_address
 from peercron.version import __version__
 
@@ -395,7 +396,7 @@ class Connection:
 
     def _context(self) -> ssl.SSLContext:
         try:
-            return ssl.create_default_context(cafile=self.ca_file)
+            return verifying_context(self.ca_file)
         except OSError as error:
             raise ConfigError([Problem("--cacert", f"cannot use {self.ca_file}: {reason_of(error)}")]) from None
 

@@ -41,6 +41,7 @@ from peercron.formats.api.caller_headers import OWN_HEADER
 from peercron.formats.api.frames import PATH as FRAMES_PATH
 from peercron.system.net.node_urls import addresses_to_try, is_possible_proxy
 from peercron.system.net.tls.pinned_authority import fetch_async
+from peercron.system.net.tls.verification import verifying_context
 from peercron.system.redaction.credentials import shown_address, without_passwords
 
 #: Timeout for connecting to a node.
@@ -468,10 +469,10 @@ class AsyncConnection:
         return self._session
 
     def _tls(self) -> ssl.SSLContext | bool:
-        if self._ca_file is None:
-            return True
+        if self._ca_file is None and (self._pin or not any(each.startswith("https:") for each in self.addresses)):
+            return True  # the authorities of the host are not needed, and loading them takes time
         try:
-            return ssl.create_default_context(cafile=self._ca_file)
+            return verifying_context(self._ca_file)
         except OSError as error:
             raise ConfigError([Problem("ca_file", f"cannot use {self._ca_file}: {_reason(error)}")]) from None
 

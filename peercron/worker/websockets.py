@@ -28,6 +28,7 @@ from peercron.formats.wire.worker_messages import CONNECT_PATH, FROM_VOTER_BYTES
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.worker_settings import AUTHORITIES_FILE, WorkerSettings
 from peercron.system.net.tls import pinned_authority
+from peercron.system.net.tls.verification import verifying_context
 from peercron.version import __version__
 from peercron.worker.authorities import WorkerAuthorities
 from peercron.worker.connections import ConnectFailed
@@ -124,9 +125,7 @@ class WebSocketConnector:
         return _failure(error)
 
     def _tls(self, url: str) -> ssl.SSLContext | bool:
-        if self._settings.cacert is None or not url.startswith("https:"):
-            return True
-        return ssl.create_default_context(cafile=self._settings.cacert)
+        return verifying_context(self._settings.cacert) if url.startswith("https:") else True
 
 
 class WebSocket:

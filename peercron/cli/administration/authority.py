@@ -128,6 +128,7 @@ def _named_pins(address: str, timeout_s: float) -> frozenset[str] | None:
     from peercron.client.pins import is_without_tls
     from peercron.clock import SystemClock
     from peercron.system.net.tls.pinned_authority import authorities_in, fetch
+    from peercron.system.net.tls.verification import verifying_context
 
     clock, url = SystemClock(), _https(address)
     until_s = clock.monotonic() + timeout_s
@@ -136,7 +137,7 @@ def _named_pins(address: str, timeout_s: float) -> frozenset[str] | None:
             return named
         with suppress(ssl.SSLCertVerificationError):
             if address == url:  # it may be a proxy in front of such a node, with a certificate that the host trusts
-                fetch(url, lambda: until_s - clock.monotonic(), ssl.create_default_context())
+                fetch(url, lambda: until_s - clock.monotonic(), verifying_context())
                 return frozenset()
     except OSError as error:
         return frozenset() if is_without_tls(error) else None

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from peercron.errors import ConfigError, Problem
 from peercron.system.net.tls.contexts import Loaded, build_contexts
+from peercron.system.net.tls.verification import verifying_context
 from peercron.system.net.tls.x509 import Certificate, read_certificates
 
 
@@ -49,7 +50,7 @@ class CertificateFiles:
     def _context(self, purpose: ssl.Purpose) -> ssl.SSLContext:
         """Return a context that trusts the roots of --tls-ca, or else those of the host."""
         try:
-            context = ssl.create_default_context(purpose, cafile=self._ca)
+            context = verifying_context(self._ca, purpose)
         except (ssl.SSLError, OSError) as error:
             raise ConfigError([Problem("--tls-ca", f"cannot use {self._ca}: {error}")]) from error
         if self._ca is None:

@@ -8,6 +8,8 @@ import ssl
 from functools import lru_cache
 from typing import Final
 
+from peercron.system.net.tls.verification import verifying_context
+
 #: Maximum number of CA files whose TLS contexts are cached. Health checks need their context every few seconds.
 FILES_KEPT: Final = 64
 
@@ -36,10 +38,7 @@ async def trust_for(url: str) -> ssl.SSLContext | bool:
 
 @lru_cache(FILES_KEPT)
 def _load(path: str, _: int) -> ssl.SSLContext:
-    """Verify as curl does, on each Python. The defaults of these two flags have changed with Python 3.13."""
-    context = ssl.create_default_context()
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # it refuses the authority of a plain `openssl req -x509`
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the file may have an intermediate authority
+    context = verifying_context()
     context.set_alpn_protocols(["http/1.1"])
     if path:
         context.load_verify_locations(path)

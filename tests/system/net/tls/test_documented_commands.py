@@ -21,5 +21,5 @@ def test_the_documented_commands_make_certificates_that_members_accept(tmp_path:
     for node in "abc":
         cert, key, ca = (tmp_path / name for name in (f"{node}.pem", f"{node}.key", "ca.pem"))
         assert NodeCertificates(CertificateFiles(cert, key, ca, (node,))).current.refusal == ""
-        # Python 3.13 and newer check certificates as strictly as this.
+        # Other programs check certificates as strictly as this from Python 3.13 on.
         subprocess.run(["openssl", "verify", "-x509_strict", "-CAfile", ca, cert], check=True, capture_output=True)

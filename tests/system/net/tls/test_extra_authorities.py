@@ -1,4 +1,4 @@
-"""An HTTP job trusts the same certificates as curl, whatever the defaults of its Python are."""
+"""Jobs, alerts, members and clients trust the same certificates as curl, whatever the defaults of Python are."""
 
 from __future__ import annotations
 
@@ -11,15 +11,21 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession
 
+from peercron.alerts.senders import send
 from peercron.alerts.watchers import request_url
+from peercron.client import blocking_connection, connection
+from peercron.core.model.alerts import Channel, ChannelKind
 from peercron.core.model.health_checks import UrlProbe
 from peercron.core.model.runs import AttemptState
 from peercron.execution.probes.single_probe import Prober
+from peercron.system.net.tls.certificate_files import CertificateFiles
+from tests.alerts import conftest, test_mail
 from tests.execution import test_http_and_tcp_attempts as attempts
 from tests.execution.conftest import Harness
 from tests.execution.test_http_and_tcp_attempts import get, serve
+from tests.worker.test_websockets import echo, serving
 
-node = attempts.node  # fixtures
+node, outbox, mail_server = attempts.node, conftest.outbox, test_mail.serve  # fixtures
 
 pytestmark = [
     pytest.mark.processes,
@@ -101,3 +107,53 @@ async def test_probes_and_watchers_trust_the_authorities_of_the_host_as_jobs_do(
         async with ClientSession() as session:
             await request_url(session, server.url)
     assert result.well, result.detail
+
+
+@pytest.fixture
+def shown(authorities: Path) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(authorities / "leaf.pem", authorities / "leaf.key")
+    return context
+
+
+@pytest.fixture(params=["own file", "of the host"])
+def ca_file(request: pytest.FixtureRequest, authorities: Path, monkeypatch: pytest.MonkeyPatch) -> Path | None:
+    if request.param == "own file":
+        return authorities / "root.pem"
+    monkeypatch.setenv("SSL_CERT_FILE", str(authorities / "root.pem"))
+    return None
+
+
+@pytest.mark.filterwarnings("ignore:Requiring AUTH", "ignore:Session.login_data")
+@pytest.mark.parametrize("scheme", ["smtp", "smtps"])
+def test_a_mail_server_may_have_a_plain_authority(authorities, shown, mail_server, monkeypatch, scheme):
+    monkeypatch.setenv("SSL_CERT_FILE", str(authorities / "root.pem"))
+    tls = {"tls_context": shown} if scheme == "smtp" else {"ssl_context": shown, "auth_require_tls": False}
+    settings = test_mail.settings(test_mail.url(scheme, mail_server(**tls)))
+    assert test_mail.send_mail(settings, ["a@x.test"], test_mail.MESSAGE).text == "250 queued"
+
+
+async def test_a_webhook_may_have_a_plain_authority(authorities, shown, outbox, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_FILE", str(authorities / "root.pem"))
+    async for server in serve(shown):
+        await send(outbox, Channel(ChannelKind.WEBHOOK, server.url), test_mail.MESSAGE)
+
+
+@pytest.mark.parametrize(("name", "is_accepted"), [("leaf", True), ("other", False), ("own", False)])
+def test_members_may_have_a_plain_authority(authorities, ca_file, name, is_accepted):
+    files = CertificateFiles(authorities / f"{name}.pem", authorities / f"{name}.key", ca_file, ("127.0.0.1",))
+    refusal = files.load(is_first=True).refusal
+    assert (not refusal) == is_accepted, refusal
+
+
+async def test_workers_and_clients_accept_a_plain_authority(shown, ca_file, tmp_path):
+    async with serving(tmp_path, echo, shown, cacert=ca_file) as (connector, address):
+        (await connector.connect(f"https://{address}")).close()
+        url, file = f"https://{address}", str(ca_file) if ca_file else None
+        link = await asyncio.to_thread(blocking_connection.Connection([url], ca_file=file)._connect, url, "", 5)
+        link.close()
+        client = connection.AsyncConnection([url], ca_file=file)
+        try:
+            (await client._http_session().get(url)).close()
+        finally:
+            await client.close()
