@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import os
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -21,6 +22,8 @@ log = logging.getLogger(__name__)
 BATCH_S: Final = 0.5
 #: A node that stops waits this long for the last batch. A disk that hangs must not keep it from ending.
 CLOSE_S: Final = 3.0
+#: Errors are logged at most once in this time. On a full disk, each batch has them.
+WARN_EVERY_S: Final = 60.0
 
 
 class OutputSyncer:
@@ -35,6 +38,8 @@ class OutputSyncer:
         self._timer: asyncio.TimerHandle | None = None
         self._tasks, self._turn = Tasks(), asyncio.Lock()
         self._is_closed = False
+        #: When errors were last logged, in the time of the event loop.
+        self._warned_s = -math.inf
 
     def start(self) -> None:
         """Mark the outputs that an earlier start has not synced. First `add` each adopted attempt."""
@@ -70,7 +75,7 @@ class OutputSyncer:
             if not batch:
                 return
             try:
-                await in_daemon_thread(sync_outputs, self._folder, batch)
+                self._warn(await in_daemon_thread(sync_outputs, self._folder, batch))
             except OSError:  # no thread is free, so they go into the next batch
                 for name, was_interrupted in batch.items():
                     self.end(name, was_interrupted=was_interrupted)
@@ -82,7 +87,12 @@ class OutputSyncer:
         # already has its checksums and keeps them.
         found = await asyncio.to_thread(self._without_checksums)
         if batch := dict.fromkeys(found - self._unsynced, True):
-            await asyncio.to_thread(sync_outputs, self._folder, batch)
+            self._warn(await asyncio.to_thread(sync_outputs, self._folder, batch))
+
+    def _warn(self, errors: list[OSError]) -> None:
+        if errors and (now_s := asyncio.get_running_loop().time()) - self._warned_s >= WARN_EVERY_S:
+            self._warned_s = now_s
+            log.warning("outputs_not_synced", extra={"reason": str(errors[0]), "errors": len(errors)})
 
     def _without_checksums(self) -> set[str]:
         found = set()
@@ -94,8 +104,8 @@ class OutputSyncer:
         return found
 
 
-def sync_outputs(folder: Path, batch: Mapping[str, bool]) -> None:
-    """Add checksums to outputs, and sync them. `batch` tells for each name whether the output was interrupted."""
+def sync_outputs(folder: Path, batch: Mapping[str, bool]) -> list[OSError]:
+    """Add checksums to outputs, sync them, and return the errors. `batch`: name -> whether it was interrupted."""
     files: list[str] = []
     errors: list[OSError] = []
     for name, was_interrupted in batch.items():
@@ -107,8 +117,7 @@ def sync_outputs(folder: Path, batch: Mapping[str, bool]) -> None:
             errors.append(error)
     if files:
         errors += sync_files(folder, files)
-    if errors:
-        log.warning("outputs_not_synced", extra={"reason": str(errors[0]), "errors": len(errors)})
+    return errors
 
 
 def sync_files(folder: Path, files: Iterable[str | Path]) -> list[OSError]:

@@ -1,5 +1,6 @@
 """An ended output is synced with checksums. A reader then gets its true bytes, or hears what is lost."""
 
+import errno
 import gzip
 import os
 import random
@@ -126,6 +127,21 @@ async def test_ended_outputs_are_synced_together_and_silent_ones_not_at_all(tmp_
     await until(lambda: len(synced) >= len(expected))
     await talkative.close()
     assert sorted(synced) == expected
+
+
+@pytest.mark.parametrize(("every_s", "count"), [(3_600, 1), (0, 3)])
+async def test_a_disk_that_stays_full_does_not_fill_the_log(tmp_path, monkeypatch, caplog, every_s, count):
+    def fail(_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(os, "fsync", fail)
+    monkeypatch.setattr(syncer, "WARN_EVERY_S", every_s)
+    full = OutputSyncer(tmp_path)
+    for number in range(3):
+        full.end(write(tmp_path / f"{number}-r%2F1.log").name)
+        await full._sync()
+    await full.close()
+    assert caplog.messages == ["outputs_not_synced"] * count
 
 
 def test_a_copy_is_synced_and_replaced_only_by_a_better_one(tmp_path, synced):
