@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import os
 import threading
 from collections.abc import Callable, Sequence
@@ -30,6 +31,7 @@ from peercron.execution.job_classes.work import result_of
 from peercron.execution.outputs.output import Output
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.error_scopes import untracked
+from peercron.jobs.job_class import note_on_success
 from peercron.system.background_tasks import Tasks, start_task
 from peercron.system.redaction.masking import NO_MASK
 from peercron.system.serialization.exception_json import exception_json
@@ -180,6 +182,13 @@ class ApplicationJobs:
         self._tasks = Tasks()
         self._loading: asyncio.Task[None] | None = None
         self._is_leaving = False
+        self._imported_s = -math.inf
+
+    def awaits_import(self, *, may_block_loading: bool) -> bool:
+        """Return whether the node has yet to define the jobs. `may_block_loading`: they may wait for the caller."""
+        if self._connection is None or (may_block_loading and self._modules.is_loading):
+            return False
+        return self._modules.is_newer_than(self._imported_s)
 
     async def start(self) -> None:
         """Begin to load the modules. This does not wait for them, because one of them may be the caller."""
@@ -221,6 +230,8 @@ class ApplicationJobs:
                     for module in message.modules
                 ]
                 self._send(messages.Described(found))
+            case messages.Imported():
+                self._imported_s = message.loaded_s
             case messages.Failed():
                 _log_report(message)
             case _:  # about an attempt that is over
@@ -323,7 +334,7 @@ class ApplicationJobs:
             attempt.run = self._runner.start(kind, context, attempt.write, success_codes, variables["PEERCRON_RUN_ID"])
         if message.renews:
             attempt.expect_renewal()
-        self._tasks.start(self._finish(attempt, attempt.run, client, work, started_ms))
+        self._tasks.start(self._finish(attempt, attempt.run, client, work, started_ms, note_on_success(kind, context)))
 
     def _refusal(self, attempt: _Attempt, message: messages.Run) -> tuple[str, str] | None:
         """Lock the attempt's record. Returns an outcome and a reason if the attempt cannot start here."""
@@ -338,7 +349,7 @@ class ApplicationJobs:
         return None
 
     async def _finish(
-        self, attempt: _Attempt, run: JobRun, client: ClusterClient, work: dict[str, Any], started_ms: int
+        self, attempt: _Attempt, run: JobRun, client: ClusterClient, work: dict[str, Any], started_ms: int, note: str
     ) -> None:
         ending: Ending = await asyncio.shield(run.task)
         result, dropped = result_of(ending.returned, work)
@@ -347,7 +358,7 @@ class ApplicationJobs:
         elif ending.reason:
             outcome, reason = "failed", ending.reason
         else:
-            outcome, reason = "succeeded", f"result dropped: {dropped}" if dropped else ""
+            outcome, reason = "succeeded", reasons.with_note(f"result dropped: {dropped}" if dropped else "", note)
         with suppress(Exception):  # the job has ended: an error here must not change its outcome
             async with asyncio.timeout(CLOSE_S):
                 await client.close()

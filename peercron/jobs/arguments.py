@@ -17,6 +17,7 @@ from inspect import Parameter
 from typing import Any, Final
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
+from peercron.core.param_digests import REPORTED
 from peercron.jobs.bytecode import attributes_read
 from peercron.jobs.context import Facts, RunContext
 from peercron.jobs.signature_defaults import Defaults, defaults_of
@@ -309,7 +310,7 @@ class Parameters:
 
     def _check_taken(self, ctx: Any, params: Mapping[str, str]) -> None:
         """Raise ArgumentError if the step took a param of its flow when that began, and this code would not get it."""
-        for name in ctx.facts.taken_params:
+        for name in [name for name in ctx.facts.taken_params if not self._is_only_noted(ctx.facts, name)]:
             if self._more is None and not self.lacks(name, ()):
                 what, advice = self._shown(), "keep a removed or renamed parameter while such flows wait"
             elif name not in params and name not in ctx.params:
@@ -320,6 +321,26 @@ class Parameters:
                 f"the flow has the param {name}, and does not fit {what}: "
                 f"the step took it when the flow began; {advice}, and retry the flow"
             )
+
+    def _is_only_noted(self, facts: Facts, name: str) -> bool:
+        """Return whether the code may have lost this taken param before the flow began, and on purpose.
+
+        If the last import still has the parameter, it counts as renamed only if a new parameter gets no value.
+        """
+        if name.startswith(REPORTED):
+            return True
+        is_unimported = name in facts.imported_params and self._more is None and not self.lacks(name, ())
+        return is_unimported and {*self.names()} <= {*facts.imported_params, *facts.params}
+
+    def note_on_params(self, facts: Facts) -> str:
+        """Return the note for a run that has succeeded without a param which the function used to take, or ""."""
+        names = [name.removeprefix(REPORTED) for name in facts.taken_params]
+        lost = [name for name in names if self._more is None and not self.lacks(name, ())]
+        if not lost:
+            return ""
+        what = f"{self._shown()} has not got the flow's param {', '.join(lost)}, which it took before a deployment"
+        advice = "enter peercron reload" if facts.imported_params else "if it was renamed, check the step's work"
+        return f"{what}; {advice}"
 
     def _element(self, parameter: Parameter, name: str, value: object) -> object:
         """Convert the element of a part like the argument of a call. A number also fits a parameter for text."""

@@ -163,6 +163,7 @@ def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: Clu
         inherited_params=tuple(environ.get("PEERCRON_INHERITED_PARAMS", "").split()),
         typed_params=json.loads(environ.get("PEERCRON_TYPED_PARAMS", "{}")),
         taken_params=tuple(environ.get("PEERCRON_TAKEN_PARAMS", "").split()),
+        imported_params=tuple(environ.get("PEERCRON_IMPORTED_PARAMS", "").split()),
         shard_index=int(environ.get("PEERCRON_SHARD_INDEX", "0")),
         shard_count=int(environ.get("PEERCRON_SHARD_COUNT", "1")),
         deadline=datetime.fromtimestamp(deadline_ms / 1_000, UTC) if deadline_ms else None,

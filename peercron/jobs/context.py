@@ -100,6 +100,8 @@ class Facts:
     typed_params: Mapping[str, JsonValue] = field(default_factory=dict)
     #: The params of the flow that the job's function took when the flow began.
     taken_params: tuple[str, ...] = ()
+    #: With `taken_params`: the parameters that the function had at its last import.
+    imported_params: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         if self.slot_local is _NOT_GIVEN:
@@ -133,6 +135,7 @@ class _FactsAsAttributes:
     inherited_params: tuple[str, ...]
     typed_params: Mapping[str, JsonValue]
     taken_params: tuple[str, ...]
+    imported_params: tuple[str, ...]
     #: Writes to the output of the attempt.
     log: logging.Logger
 

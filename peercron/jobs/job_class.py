@@ -115,13 +115,23 @@ async def perform(kind: type[Job], context: RunContext, to_thread: Callable[...,
     # If a decorator has made the class from a function, `kind()` may call that function. `kind._instance()` always
     # creates an object of the class.
     job: Job = getattr(kind, "_instance", kind)()
-    parameters = vars(kind).get("_parameters") if "_keywords" in vars(kind) else None
+    parameters = _parameters_of(kind)
     await report_defaults(context, parameters.defaults if parameters is not None else lambda: Defaults({}, {}))
     expect_gaps_if_checked(context.facts.results, kind)
     returned = await _run_to_end(job, context, to_thread)
     if check_result := getattr(kind, "_check_result", None):
         check_result(returned)
     return returned
+
+
+def note_on_success(kind: type[Job], context: RunContext) -> str:
+    """Return the note that this run gets if it succeeds, or ""."""
+    parameters = _parameters_of(kind) if context.facts.taken_params else None
+    return parameters.note_on_params(context.facts) if parameters is not None else ""
+
+
+def _parameters_of(kind: type[Job]) -> Any:
+    return vars(kind).get("_parameters") if "_keywords" in vars(kind) else None
 
 
 async def _run_to_end(job: Job, context: RunContext, to_thread: Callable[..., Awaitable[Any]] | None) -> Any:

@@ -12,6 +12,7 @@ import linecache
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from datetime import date, timedelta
 from enum import Enum
@@ -21,7 +22,7 @@ from pathlib import PurePath
 from typing import Any, Final, NamedTuple
 
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_MAX
-from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
+from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, KNOWN_NAMES, digest_of
 from peercron.core.secret_defaults import is_secret_default
 from peercron.errors import PeercronError
 from peercron.jobs.context import RunContext
@@ -56,6 +57,8 @@ class TakesDefaults(ABC):
 async def report_defaults(context: RunContext, read: Callable[[], Defaults]) -> None:
     """Report the defaults if the cluster asks for them and has others. If that fails, the function still runs."""
     reach = context.reach
+    if isinstance(reach, TakesDefaults) and KNOWN_NAMES in reach.variables:
+        await _report_names(reach, read())
     if not isinstance(reach, TakesDefaults) or KNOWN_DEFAULTS not in reach.variables:
         return
     found, has_steps = read(), HAS_LATER_STEPS in reach.variables
@@ -77,6 +80,13 @@ async def report_defaults(context: RunContext, read: Callable[[], Defaults]) -> 
         except (PeercronError, OSError) as error:
             if has_steps:
                 context.log.warning("later steps may not get the function's present defaults: %s", error)
+
+
+async def _report_names(reach: TakesDefaults, found: Defaults) -> None:
+    names = tuple({name.upper(): name for name in (*found.params, *found.other_names)}.values())[:PARAMS_MAX]
+    if digest_of((), names) != reach.variables[KNOWN_NAMES]:
+        with suppress(PeercronError, OSError):  # the next attempt tries again
+            await reach.report_defaults({}, names)
 
 
 def defaults_of(function: Callable[..., Any], parameters: Collection[inspect.Parameter]) -> Defaults:

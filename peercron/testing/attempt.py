@@ -19,7 +19,7 @@ from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
 from peercron.core.queries.flows.elements import params_with_element, typed_params_json
 from peercron.core.queries.flows.signature_defaults import variables_for_report
 from peercron.core.queries.flows.step_results import earlier_results, variables_for_python
-from peercron.core.queries.flows.taken_params import taken_names
+from peercron.core.queries.flows.taken_params import imported_names, taken_names
 from peercron.core.queries.queues.call_retries import progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import item_facts
@@ -30,12 +30,12 @@ from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.run_notes import RESULT_DROPPED
 from peercron.errors import LeaseLost, Refused
 from peercron.execution.job_classes.work import result_of
-from peercron.execution.reasons import timed_out
+from peercron.execution.reasons import timed_out, with_note
 from peercron.jobs import Facts, Job, RunContext, perform
 from peercron.jobs.context import payload_value
 from peercron.jobs.error_scopes import own_error_scope
 from peercron.jobs.interrupts import is_from_signal
-from peercron.jobs.job_class import describe_error
+from peercron.jobs.job_class import describe_error, note_on_success
 from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.signature_defaults import TakesDefaults
 from peercron.jobs.step_results import results_for_run
@@ -64,6 +64,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         inherited_params=inherited_names(state, run, start.definition),
         typed_params=json.loads(typed_params_json(state, run) or "{}"),
         taken_params=taken_names(state, run),
+        imported_params=imported_names(state, run),
         deadline=now + timedelta(milliseconds=timeout_ms) if timeout_ms else None,
         shard_index=run.shard if is_shard else 0,
         shard_count=run.shards if is_shard else 1,
@@ -176,7 +177,10 @@ class LocalAttempt(TakesDefaults):
             self._task.cancel()
 
     def _finish(self, task: asyncio.Task[Any]) -> None:
-        self._on_end(self, self._forced_end or _own_end(task, self._work))
+        end = self._forced_end or _own_end(task, self._work)
+        if end.outcome is AttemptState.SUCCEEDED and self._context is not None:
+            end = replace(end, reason=with_note(end.reason, note_on_success(self._kind, self._context)))
+        self._on_end(self, end)
 
     async def checkpoint(self, data: str) -> None:
         """Store a checkpoint; see `jobs.context.Reach`."""

@@ -3,7 +3,9 @@
 import pytest
 
 from peercron import job
+from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.runs import RetryFlow, RunJob
+from peercron.core.run_notes import notes_in
 from peercron.testing import LocalCluster
 from tests.testing.test_steps_like_calls import each, function_of
 
@@ -32,7 +34,7 @@ class Shop(LocalCluster):
 
     def step(self):
         self.advance("5m")
-        return self.flows("split")[0].steps["clean"]
+        return self.flows("split")[-1].steps["clean"]
 
 
 @pytest.mark.parametrize("before", ["customer=None", "customer", "ctx, *, customer=None", "customer=None, /"])
@@ -128,3 +130,71 @@ def test_the_context_may_get_another_name():
         run.log.info("loads")
 
     assert job(load)._parameters.names() == []
+
+
+def deploy_without_import(shop, signature):
+    shop._classes["changing_jobs:clean"] = job(after="split")(function_of(signature, shop.seen))
+
+
+@pytest.mark.parametrize(
+    ("signature", "params", "expected"),
+    [("dry=False", {}, [False]), ("client=None, dry=False", {"client": "8"}, ["8", False])],
+)
+def test_new_flows_run_with_a_note_if_a_parameter_is_removed_without_a_reload(signature, params, expected):
+    with Shop("customer=None, dry=False") as shop:
+        deploy_without_import(shop, signature)
+        shop.begin(customer="7", **params)
+        step = shop.step()
+        assert (step.state, shop.seen) == ("succeeded", [expected])
+        assert "param customer" in notes_in(step.reason)
+        assert "peercron reload" in step.reason
+
+
+def test_a_step_whose_parameter_is_renamed_without_a_reload_fails():
+    with Shop() as shop:
+        shop.begin(customer="7")
+        deploy_without_import(shop, "client=None")
+        assert (MISFIT in shop.step().reason, shop.seen) == (True, [])
+
+
+class ShopOfFile(Shop):
+    """No import declares the parameters of `clean`, as with a jobs.toml. It has run once."""
+
+    def __init__(self, signature, level=7):
+        super().__init__(signature)
+        self._do(ApplyJobs((self.clean().definition,), parameters=(("default/clean", ()),)))
+        self.state.level = level
+        assert self.order() == ""
+
+    def clean(self):
+        return self.state.jobs[self.state.job_uids["default/clean"]]
+
+    def order(self, deployed=None):
+        """Return the notes of the step in a new flow. `deployed`: the signature that comes while the flow waits."""
+        self.begin(customer="7")
+        if deployed is not None:
+            deploy_without_import(self, deployed)
+        step = self.step()
+        assert step.state == "succeeded"
+        return notes_in(step.reason)
+
+
+@pytest.mark.parametrize("before", ["customer=None", "customer='all'", "customer"])
+def test_a_step_of_a_file_gets_a_note_if_its_parameter_goes_while_the_flow_waits(before):
+    with ShopOfFile(before) as shop:
+        assert "clean(client=None) has not got the flow's param customer" in shop.order("client=None")
+        assert (shop.order(), shop.clean().signature_defaults) == ("", ())
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [("dry=False", "client=None"), ("customer=None", "**more"), ("customer=None", "customer, client=None")],
+)
+def test_a_step_of_a_file_gets_no_note_if_it_has_lost_no_param(before, after):
+    with ShopOfFile(before) as shop:
+        assert shop.order(after) == ""
+
+
+def test_at_level_6_a_step_reports_no_parameters():
+    with ShopOfFile("customer=None", level=6) as shop:
+        assert (shop.order("client=None"), shop.clean().signature_names) == ("", ())

@@ -55,6 +55,7 @@ TESTS: Final = {
         "node/test_state_comparison.py::test_members_compare_nothing_at_level_5",
     ),
     6: (
+        "testing/test_renamed_parameters.py::test_at_level_6_a_step_reports_no_parameters",
         "daemon/background/test_expiring_tokens.py::test_no_token_is_reported_at_level_6",
         "daemon/background/test_channels_of_teams.py::test_an_incident_of_level_6_keeps_its_key",
         "core/apply/rewinds/test_rewind_time.py::test_an_incident_keeps_its_key_through_rewinds_from_level_7_on",

@@ -16,7 +16,7 @@ from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.flows.elements import params_with_element, typed_params_json
 from peercron.core.queries.flows.signature_defaults import variables_for_report
 from peercron.core.queries.flows.step_results import EarlierResults, earlier_results, variables_for_python
-from peercron.core.queries.flows.taken_params import taken_names
+from peercron.core.queries.flows.taken_params import imported_names, taken_names
 from peercron.core.queries.queues.call_retries import progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import with_item
@@ -95,6 +95,7 @@ def _variables_for_arguments(state: ClusterState, run: Run, definition: Definiti
         "PEERCRON_INHERITED_PARAMS": " ".join(inherited_names(state, run, definition)),
         "PEERCRON_TYPED_PARAMS": typed_params_json(state, run),
         "PEERCRON_TAKEN_PARAMS": " ".join(taken_names(state, run)),
+        "PEERCRON_IMPORTED_PARAMS": " ".join(imported_names(state, run)),
     }
     return {name: value for name, value in variables.items() if value}
 

@@ -14,6 +14,7 @@ from peercron.core.model.params import Params, merged, variable
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.names import short_name
 from peercron.core.placement.missing_job_classes import target_of
+from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.queries.runs.params import RunParams
 from peercron.core.secret_defaults import is_secret_default
 from peercron.core.validation.params import names_of
@@ -79,6 +80,7 @@ class Inheritance:
         """Return the stored job of this definition, if it calls the same function and has reported its parameters."""
         job = self._job(first.key)
         has_reported = job is not None and bool(job.signature_defaults or job.signature_names)
+        has_reported = has_reported and first_job(self._state, first.key) == first.key  # a step reports no defaults
         return job if job is not None and has_reported and target_of(job.definition) == target_of(first) else None
 
     def _present_steps(self, first_key: str) -> Iterator[Definition]:

@@ -14,7 +14,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask
-from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
+from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, KNOWN_NAMES, digest_of
 from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.queries.jobs.revisions import revisions_of
 from peercron.core.queries.runs.lookups import find_entry
@@ -54,12 +54,15 @@ def defaults_for_old_step(state: ClusterState, first: Job, run_id: str) -> Param
 
 
 def variables_for_report(state: ClusterState, run: Run, definition: Definition) -> dict[str, str]:
-    """Return the variables that ask an attempt for the defaults of its function, or {} if they are not needed."""
+    """Return the variables that ask an attempt for the signature of its function, or {} if it is not needed."""
     if state.level not in rules.GIVEN_PARAMS or not isinstance(definition.task, ClassTask):
         return {}
     job, whole = state.jobs.get(run.job_uid), state.runs.get(run.parent, run)
-    if job is None or definition.mode is Mode.SLICE or not _passes_on(state, job, whole):
+    if job is None or definition.mode is Mode.SLICE or is_call(job, whole):
         return {}
+    if not _passes_on(state, job, whole):
+        is_needed = state.level in rules.DECLARED_PARAMETERS and not job.parameters
+        return {KNOWN_NAMES: digest_of(job.signature_defaults, job.signature_names)} if is_needed else {}
     known = {KNOWN_DEFAULTS: digest_of(signature_defaults(state, job, whole), job.signature_names)}
     return known | {HAS_LATER_STEPS: "1"} if job.key in state.followers else known
 
