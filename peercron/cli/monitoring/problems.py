@@ -22,7 +22,9 @@ VERDICTS: Final = {"attention": "needs attention", "no_leader": "no leader", "no
 #: A narrow terminal may cut the words of a problem to this width.
 WORDS_WIDTH_MIN: Final = 30
 #: The notes with which a node ends the reason of a problem.
-_NOTES: Final = re.compile(r"(; a later slot succeeded)?(; runs again now)?\Z")
+_NOTES: Final = re.compile(
+    r"(; a later slot succeeded|; a later success does not make up for it)?(; runs again now)?\Z"
+)
 
 
 class Unavailable(NamedTuple):

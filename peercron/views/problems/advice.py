@@ -23,7 +23,7 @@ from peercron.views.error_lines import FAILURES
 from peercron.views.job_nodes import lacks_node
 from peercron.views.json_rows import instant
 from peercron.views.problems.open_slots import recent_slots
-from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, ListedProblem, Standing
+from peercron.views.problems.problem import NOT_MADE_UP, RUNS_AGAIN, STOPPED, ListedProblem, Standing
 from peercron.views.problems.problem_list import problem_of_alert, problem_of_time, with_time_ahead
 from peercron.views.problems.repair_notes import with_note
 from peercron.views.problems.repairs import (
@@ -169,8 +169,9 @@ def _advice_for_slots(state: ClusterState, job: Job, problem: ListedProblem, sin
         return Advice(repair_of_open_slots(state, job, slots, wanted), len(wanted))
     if entry is None and slot_ms is not None and (repair := _repair_beyond_ledger(state, job, problem, slot_ms)):
         return Advice(repair, problem.times)
-    # A repeated run of a slot that had succeeded has failed, or the ledger has forgotten the slot.
-    return Advice(repair_of_run(state, job, _run_of_newest_slot(state, job, problem)) if problem.is_open else None)
+    # A repeated run of a slot that had succeeded has failed, the ledger has forgotten the slot, or two events share it.
+    is_undone = problem.is_open or NOT_MADE_UP in problem.notes
+    return Advice(repair_of_run(state, job, _run_of_newest_slot(state, job, problem)) if is_undone else None)
 
 
 def _run_of_newest_slot(state: ClusterState, job: Job, problem: ListedProblem) -> str:

@@ -18,6 +18,7 @@ from peercron.core.queries.runs.packed_runs import decided_ms_of, is_silent, unp
 from peercron.core.queries.slots.outcomes import live_slots
 from peercron.first_use import dataclass
 from peercron.views.error_lines import FAILURES
+from peercron.views.problems.own_input import is_input_undone
 
 #: A slot that was skipped for one of these reasons counts as missed: the cluster could not run it.
 _UNSERVED: Final = frozenset({"no_leader", "node_down"})
@@ -73,9 +74,13 @@ def recent_slots(state: ClusterState, job: Job, since_ms: int) -> Slots:
         if any(work_key(job.uid, slot.slot_ms, origin) in state.merged_successes for origin in ("", slot.run_id)):
             slots.done.add(slot.slot_ms)
     newest_done_ms = max(slots.done, default=-1)
-    # A later success does the work of a run that somebody started by hand.
-    undone = [slot for slot in found.values() if slot.is_due or slot.slot_ms > newest_done_ms]
-    undone = [slot for slot in undone if slot.slot_ms not in slots.done and slot.slot_ms not in slots.live]
+    # A later success does the work of a run that somebody started by hand, unless that had other params.
+    undone = [slot for slot in found.values() if slot.slot_ms not in slots.done and slot.slot_ms not in slots.live]
+    undone = [
+        slot
+        for slot in undone
+        if slot.is_due or slot.slot_ms > newest_done_ms or is_input_undone(state, job, slot.run_id)
+    ]
     slots.open = sorted(undone, key=lambda slot: slot.slot_ms, reverse=True)
     return slots
 

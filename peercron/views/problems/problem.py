@@ -29,8 +29,9 @@ STOPPED: Final = "stopped"
 DISCONNECTED: Final = "disconnected"
 #: A node or a group of workers was lost, and is back.
 AWAY: Final = "away"
-#: Two of the notes of a problem.
+#: Some of the notes of a problem.
 LATER_SUCCESS: Final = "a later slot succeeded"
+NOT_MADE_UP: Final = "a later success does not make up for it"
 RUNS_AGAIN: Final = "runs again now"
 _OF_JOBS: Final = frozenset(kind.name for kind in KINDS.values() if kind.subject == "job")
 _WITH_ERROR: Final = frozenset({ProblemKind.FAILED, ProblemKind.FLOW, ProblemKind.FLAPPING})
@@ -42,7 +43,7 @@ class Standing(Enum):
     """How much a problem asks of people."""
 
     OPEN = auto()  # It needs attention, and counts for exit codes and for the verdict.
-    RECOVERED = auto()  # A later slot has succeeded, but the work of these slots is still undone.
+    RECOVERED = auto()  # The job has gone on with other slots, but the work of these is still undone.
     EXPECTED = auto()  # A user has caused it, or has started its repair.
     OVER = auto()  # It has left no work undone.
 
@@ -76,6 +77,8 @@ class ListedProblem(NamedTuple):
     row: HistoryRow | None = None
     #: The repair, if the search for the problem has found it too. Views call `repair_of`.
     known_repair: SuggestedRepair | None = None
+    #: True: a webhook call or an event has failed, and a retry can still do its work.
+    awaits_retry: bool = False
 
     @property
     def is_open(self) -> bool:
@@ -84,7 +87,7 @@ class ListedProblem(NamedTuple):
     @property
     def is_wrong(self) -> bool:
         """Return whether the problem counts for the exit code of `report`. A token that expires soon still works."""
-        return self.is_open and self.kind != ProblemKind.TOKEN_EXPIRES
+        return self.awaits_retry or (self.is_open and self.kind != ProblemKind.TOKEN_EXPIRES)
 
     @property
     def is_of_job(self) -> bool:

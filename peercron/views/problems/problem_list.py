@@ -9,6 +9,7 @@ from typing import Final, Protocol
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import COUNTED, OF_QUEUES, OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow, Incident
+from peercron.core.model.jobs import Job
 from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.runs import Run
 from peercron.core.queries.alerts.streaks import problem_of
@@ -26,10 +27,13 @@ from peercron.views.disconnected_attempts import member_disconnection, visible_d
 from peercron.views.job_nodes import lacks_node
 from peercron.views.long_runs import started_ms
 from peercron.views.name_lists import first_names
+from peercron.views.problems.open_slots import recent_slots
+from peercron.views.problems.own_input import can_repeat_input, is_input_undone
 from peercron.views.problems.problem import (
     AWAY,
     DISCONNECTED,
     LATER_SUCCESS,
+    NOT_MADE_UP,
     RUNS_AGAIN,
     WAITING,
     ListedProblem,
@@ -179,8 +183,24 @@ def _problem_of_slots(state: ClusterState, trouble: Trouble, failed_in_flows: Co
     # Each slot of a scheduled flow must reach its end, so a later success does not make up for it.
     if not trouble.recovered or (job.key in failed_in_flows and has_schedule(state, job.key)):
         return problem
+    if undone := _undone_inputs(state, job, trouble):
+        # A user sees a run by hand fail, and may have mistyped its params. And no exit code may lack a remedy.
+        awaits_retry = any(can_repeat_input(state, each) for each, is_due in undone.items() if is_due)
+        notes = tuple([NOT_MADE_UP if note == LATER_SUCCESS else note for note in notes])
+        return problem._replace(standing=Standing.RECOVERED, notes=notes, awaits_retry=awaits_retry)
     by_hand = trouble.by_hand or (bool(job.definition.after) and job.key not in failed_in_flows)
     return problem._replace(standing=Standing.OVER if by_hand or not takes_requests(job) else Standing.RECOVERED)
+
+
+def _undone_inputs(state: ClusterState, job: Job, trouble: Trouble) -> dict[str, bool]:
+    """Return run id -> `OpenSlot.is_due`, for the failed runs whose params or payloads no other run has had."""
+    if trouble.is_missed or not takes_requests(job) or trouble.newest.run_id.partition("/")[2].isdecimal():
+        return {}
+    slots = [
+        each for each in recent_slots(state, job, trouble.first_slot_ms).open if each.slot_ms >= trouble.first_slot_ms
+    ]
+    failed = {slot.run_id: slot.is_due for slot in slots} or {trouble.newest.run_id: not trouble.by_hand}
+    return {run_id: is_due for run_id, is_due in failed.items() if is_input_undone(state, job, run_id)}
 
 
 def _reason(reason: str) -> str:

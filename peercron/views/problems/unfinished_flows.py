@@ -17,7 +17,8 @@ from peercron.core.queries.flows.unfinished_flows import Cause, is_merged
 from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
-from peercron.views.problems.problem import LATER_SUCCESS, RUNS_AGAIN, STOPPED, ListedProblem, Standing
+from peercron.views.problems.own_input import step_has_input
+from peercron.views.problems.problem import LATER_SUCCESS, NOT_MADE_UP, RUNS_AGAIN, STOPPED, ListedProblem, Standing
 from peercron.views.problems.run_repairs import backfill_of_step, scheduled_slots
 
 
@@ -81,14 +82,18 @@ def _problem(state: ClusterState, found: Unfinished) -> ListedProblem:
     # The params and results of a flow go with its first job, so no request could give them to the step.
     is_orphan = _is_orphan(state, found)
     is_repaired = found.recovered and found.by_hand and not is_stopped
-    if is_orphan or is_repaired or is_merged(state, row.job_key, row.reason):
+    has_input, gives_way = step_has_input(state, row), is_merged(state, row.job_key, row.reason)
+    if is_orphan or is_repaired or (gives_way and not has_input):
         standing = Standing.OVER
     elif is_stopped or (is_live and found.slots == 1):
         standing = Standing.EXPECTED
+    elif gives_way:  # the job's `overlap` asks for that, so it needs no attention
+        standing = Standing.RECOVERED
     else:
         standing = Standing.RECOVERED if found.recovered and not has_schedule(state, row.job_key) else Standing.OPEN
     kind, reason = STOPPED if is_stopped else ProblemKind.UNFINISHED.value, f"{row.outcome}: {words(row.reason)}"
-    notes: tuple[str, ...] = (RUNS_AGAIN,) if is_live else (LATER_SUCCESS,) if found.recovered else ()
+    later = NOT_MADE_UP if has_input and standing is not Standing.OVER else LATER_SUCCESS
+    notes: tuple[str, ...] = (RUNS_AGAIN,) if is_live else (later,) if found.recovered else ()
     notes += ("the first job of its flow has been deleted",) * is_orphan
     return ListedProblem(
         kind, row.job_key, row.slot_ms, row.ended_ms, reason, standing, found.slots, row.run_id, notes, row=row
