@@ -58,6 +58,12 @@ class JobModules:
     def is_loading(self) -> bool:
         return self._seen is None
 
+    def is_newer_than(self, loaded_s: float) -> bool:
+        """Return whether this process has, or is about to have, a declaration that is newer than this one."""
+        if (seen := self._seen) is None or not seen.issuperset(registry.all_jobs()):
+            return True
+        return self._declaration is not None and self._declaration["loaded_s"] > loaded_s
+
     def take_late_jobs(self) -> bool:
         """Return whether a job has been defined since the last `load`. If so, the caller must load again."""
         if self._seen is None or self._seen.issuperset(registry.all_jobs()):

@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from traceback import walk_stack
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from peercron.client import own_cluster
@@ -132,6 +133,7 @@ class Node:
         self.urls: list[str] = ApplicationUrls(self._application, urls)
         self._address: str | None = None
         self._client: Client | None = None
+        self._jobs: ApplicationJobs | None = None
         #: Undoes `__aenter__`. None: no `async with` block uses this object now.
         self._exit: AsyncExitStack | None = None
         self._was_open = False
@@ -188,6 +190,7 @@ class Node:
                 await self._exit.aclose()
         finally:
             self._exit, self._address, self._application.is_attached = None, None, False
+            self._jobs = None
             await self._close_client()
 
     async def _attach(self, undo: AsyncExitStack) -> None:
@@ -198,7 +201,7 @@ class Node:
         has_name = main.__spec__ is not None or getattr(main, "__file__", None)
         name, runs_all = module_name("__main__") if has_name else "", not is_linux()
         jobs = ApplicationJobs(self._modules, main=name, in_process=self._in_process or runs_all, runs_all=runs_all)
-        attachment = self._attachment(jobs)
+        attachment, self._jobs = self._attachment(jobs), jobs
         self._compare_with_other_nodes(undo)
         self._warn_of_unused_variables()
         await jobs.start()
@@ -282,10 +285,10 @@ class Node:
         self._application.start_node = start_node
 
     async def ready(self, timeout_s: float = 30.0) -> None:
-        """Wait until there is a leader, the node has caught up, and a new cluster takes calls.
+        """Wait until there is a leader, the node has caught up, and the cluster takes calls and has the jobs.
 
-        Raises TimeoutError after `timeout_s` seconds. If only a founder is missing then, it logs a warning and returns,
-        because a majority already runs jobs.
+        Raises TimeoutError after `timeout_s` seconds. If only a founder or the import of the jobs is missing then, it
+        logs a warning and returns, because a majority already runs jobs.
         """
         clock = SystemClock()
         until_s = clock.monotonic() + timeout_s
@@ -295,6 +298,15 @@ class Node:
                     log.warning("the new cluster takes no calls yet: %s", reason)
                     return
                 raise TimeoutError(f"the cluster has no leader after {timeout_s:g} s: {reason}")
+            await asyncio.sleep(POLL_S)
+        # A module of the jobs may import the one that has called this, and then waits for its end.
+        is_in_import = any(
+            "importlib._bootstrap" in frame.f_code.co_filename for frame, _ in walk_stack(inspect.currentframe())
+        )
+        while self._jobs is not None and self._jobs.awaits_import(may_block_loading=is_in_import):
+            if clock.monotonic() + POLL_S > until_s:
+                log.warning("the cluster may lack jobs of this process: their import has not ended in %g s", timeout_s)
+                return
             await asyncio.sleep(POLL_S)
 
     def _why_not_ready(self, timeout_s: float) -> str:

@@ -41,6 +41,7 @@ async def define_declared_jobs(
     application.attempts.imported_target = imported_target
     while True:
         if not application.modules.has_news():
+            application.processes.confirm_import()
             await application.processes.changed()
             continue
         # After a restart of the node, the newest process may connect last. It has until there is a leader.

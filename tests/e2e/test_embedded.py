@@ -277,3 +277,28 @@ def test_a_second_node_with_other_arguments_is_a_warning(app) -> None:
     program += "; peercron.start_in_thread(**a() | {'options': ['--log-level', 'error']}).ready(60)"
     assert app.start(sys.executable, "-c", program).wait(PATIENCE_S) == 0
     assert app.log.count("this process has another Node with other arguments") == 1
+
+
+STARTS_NODE = """
+import os, peercron
+in_process = bool(os.environ["IN_PROCESS"])
+node = peercron.start_in_thread(jobs=["slow"], in_process=in_process, enabled=True, data_dir=os.environ["APP_DATA"])
+node.ready(60)
+"""
+SLOW_JOB = "import time, peercron\ntime.sleep(2)\n\n@peercron.job\ndef report(): ...\n"
+
+
+@pytest.mark.parametrize("in_process", ["1", ""])
+def test_a_program_can_run_its_job_as_soon_as_its_node_is_ready(app, tmp_path, in_process) -> None:
+    (tmp_path / "slow.py").write_text(SLOW_JOB)
+    environ = {"PYTHONPATH": str(ROOT), "PEERCRON_PEERS": free_addresses(1)[0], "IN_PROCESS": in_process}
+    program = app.start(sys.executable, "-c", f"{STARTS_NODE}node.client.jobs.run('report')", cwd=tmp_path, **environ)
+    assert (program.wait(PATIENCE_S), "may lack jobs" in app.log) == (0, False)
+
+
+def test_ready_does_not_wait_for_a_module_that_waits_for_its_caller(app, tmp_path) -> None:
+    (tmp_path / "slow.py").write_text(f"import site_of_shop\n{SLOW_JOB}")
+    (tmp_path / "site_of_shop.py").write_text(STARTS_NODE)
+    environ = {"PYTHONPATH": str(ROOT), "PEERCRON_PEERS": free_addresses(1)[0], "IN_PROCESS": "1"}
+    program = app.start(sys.executable, "-c", "import site_of_shop", cwd=tmp_path, **environ)
+    assert (program.wait(PATIENCE_S), "may lack jobs" in app.log) == (0, False)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import secrets
 import shutil
 import socket
@@ -18,6 +19,7 @@ from peercron.clock import SystemClock
 from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.http.loopback_server import serving
 from peercron.embedded.development.dependencies import DevelopmentDependencies, DevelopmentSettings
+from peercron.execution.attached import messages
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.node.api import NodeApi
 from peercron.node.node import Node
@@ -50,7 +52,7 @@ async def running_node(folder: Path, processes: AttachedProcesses) -> AsyncItera
         await background.start()
         await node.start()
         undo.push_async_callback(node.stop)
-        importing = start_task(_define_jobs(api))
+        importing = start_task(_define_jobs(api, processes))
         undo.callback(importing.cancel)
         record = NodeRecord(
             settings.self_address, (settings.http_url,), cluster=settings.cluster, secret_file=str(settings.secret_file)
@@ -62,8 +64,10 @@ async def running_node(folder: Path, processes: AttachedProcesses) -> AsyncItera
         yield record
 
 
-async def _define_jobs(api: NodeApi) -> None:
+async def _define_jobs(api: NodeApi, processes: AttachedProcesses) -> None:
     await api.reload_modules()
+    for process in processes.declared:
+        process.send(messages.Imported(math.inf))  # no further import follows
 
 
 def _settings(address: str, scratch: Path) -> DevelopmentSettings:

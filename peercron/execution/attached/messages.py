@@ -147,6 +147,13 @@ class Describe(Message, kind="describe"):
 
 
 @dataclass(frozen=True)
+class Imported(Message, kind="imported"):
+    """The import of the declaration with this `loaded_s` is over: the cluster has each job that it accepts."""
+
+    loaded_s: float
+
+
+@dataclass(frozen=True)
 class Run(Message, kind="run"):
     """Starts an attempt. The process answers with `Begun`, unless it marks the record, and later with `Ended`."""
 

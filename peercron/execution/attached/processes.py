@@ -24,6 +24,8 @@ class AttachedProcess:
         self.is_script = False
         #: Keys of the attempts that the process held when it connected, until the supervisor has taken them.
         self.held: frozenset[str] = frozenset()
+        #: `loaded_s` of the last `Imported` that the process has got.
+        self.imported_s: float | None = None
 
     def receive(self, message: Message) -> None:
         """Handle a message of the process."""
@@ -85,6 +87,13 @@ class AttachedProcesses:
         self._changed = asyncio.Event()
         for listener in self.on_change:
             listener()
+
+    def confirm_import(self) -> None:
+        """Tell the processes that their declarations are imported. Call this when no module has news."""
+        for each in self.declared:
+            if each.imported_s != (loaded_s := each.declaration["loaded_s"]):
+                each.imported_s = loaded_s
+                each.send(messages.Imported(loaded_s))
 
     async def changed(self) -> None:
         """Wait for the next change of the processes."""
