@@ -294,7 +294,6 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
     """Wait for a signal, or until the node must stop. Then return the exit code, or the settings for a new address."""
     node, api, services, replica, listeners = running
     received, _, reporter, host, read = process
-    services.restart = received.restart if host is not None else None
     gc_tuning = GcTuning()
     gc_tuning.start()
     long_turns = LongTurnLog(services.route_names)

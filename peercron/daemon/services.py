@@ -3,8 +3,7 @@
 The lone node of an application starts in three stages, and stays in the first for as long as it can:
 
 1. It holds its HTTP port, and runs the local tasks.
-2. It loads aiohttp and the other background tasks as soon as a channel, a job or its history may need them. It does not
-   wait for their first work, because a deployment may have replaced its files by then.
+2. It loads aiohttp and the other background tasks as soon as a channel, a job or its history may need them.
 3. It loads the HTTP server at the first connection, or when the cluster has another member or a worker.
 """
 
@@ -27,7 +26,7 @@ from peercron.errors import Refused
 from peercron.execution.attached.own_code import OwnCode
 from peercron.node.history.forks import forks
 from peercron.node.port import NodePort
-from peercron.system.late_imports import NotLoaded, is_upgraded, load
+from peercron.system.late_imports import NotLoaded, load
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.periodic import repeating
 
@@ -46,8 +45,6 @@ READ_LOOKS: Final = 5
 JOBS_MAX: Final = 2_000
 #: An output that has ended this long before a job got its `mailto` is not mailed; see `output_sender.LOOK_EVERY_S`.
 MAILED_MS: Final = 10_000
-#: A node that cannot load its code asks at most this often whether a new one could.
-SUCCESSOR_EVERY_S: Final = 10.0
 
 
 class Services:
@@ -69,9 +66,6 @@ class Services:
         self._is_needed, self._needless_ms = False, 0
         self._looks, self._index, self._has_forks = 0, -1, False
         self._read_marks: object = None
-        #: Ends the node, so that the application starts the next one. None: nobody would.
-        self.restart: Callable[[], None] | None = None
-        self._successor_due_s = 0.0
 
     async def start(self, *, is_lazy: bool) -> None:
         """Start the first stage if `is_lazy`, and otherwise all. Raises ConfigError and NotLoaded."""
@@ -102,7 +96,6 @@ class Services:
 
     async def handover(self) -> Handover | None:
         """Return None if the node has nobody to hand anything over to, or cannot load the code for that."""
-        self.restart = None
         if self._senders is None and len(self._node.state.members) > 1:
             await self._try(self._start_server)
         return self._senders.handover if self._senders is not None else None
@@ -137,19 +130,9 @@ class Services:
             async with self._starting:
                 await start()
         except NotLoaded as error:
-            await self._give_way()
             if str(error) != self.port.refusal:
                 log.error("code_not_loaded", extra={"reason": str(error)})  # noqa: TRY400 - the reason says all
             self.port.refusal = str(error)
-
-    async def _give_way(self) -> None:
-        """After an upgrade in place, end the node. This then waits until it is cancelled, and so do the clients."""
-        if self.restart is not None and self._clock.monotonic() >= self._successor_due_s:
-            self._successor_due_s = self._clock.monotonic() + SUCCESSOR_EVERY_S
-            if await is_upgraded() and self.restart is not None:
-                log.warning("node_replaced", extra={"reason": "peercron or a library was upgraded on the disk"})
-                self.restart()
-                await asyncio.Event().wait()
 
     async def _start_senders(self) -> BackgroundTasks:
         if self._senders is None:

@@ -8,7 +8,9 @@ import re
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
+import aiohttp
 import pytest
 
 import peercron
@@ -18,8 +20,9 @@ from peercron.execution.process_attempts import file_stem
 from tests.e2e.applications import ROOT, App, free_addresses, until
 
 PROGRAM = """
-import os, pathlib, sys, time, peercron
+import logging, os, pathlib, sys, time, peercron
 
+logging.basicConfig(level=os.environ.get("PEERCRON_LOG_LEVEL", "warning").upper())
 folder = pathlib.Path(os.environ["APP_DATA"])
 
 @peercron.every("1s", **eval(os.environ.get("APP_KEYS", "{}")))
@@ -127,15 +130,6 @@ def test_an_alert_is_sent_without_the_server(app, tmp_path):
     assert loaded(app, SERVER) == []
 
 
-def test_a_replaced_library_is_loaded_only_by_a_new_node(app, tmp_path):
-    start(app)
-    [node] = app.nodes()
-    (tmp_path / "lib/idna-1.dist-info").rename(tmp_path / "lib/idna-2.dist-info")
-    command(app, "status")  # the node ends before it answers
-    until(lambda: app.nodes() not in ([], [node]) and app.get("/v1/status"), "a new node")
-    assert "node_replaced" in app.log
-
-
 def test_the_next_process_replaces_a_node_with_another_library(app, tmp_path):
     start(app)
     [node] = app.nodes()
@@ -144,36 +138,34 @@ def test_the_next_process_replaces_a_node_with_another_library(app, tmp_path):
     until(lambda: app.nodes() not in ([], [node]), "a new node")
 
 
-def with_own_copy(app, tmp_path):
-    """Start with a copy of peercron. Returns a function that gives that copy another version."""
-    shutil.copytree(peercron.__path__[0], tmp_path / "lib/peercron")
-    start(app)
-    path = tmp_path / "lib/peercron/version.py"
-    return lambda version: path.write_text(f"{path.read_text()}\n__version__ = {version!r}\n")
+def start_in_own_environment(app, venv):
+    """Start with a virtual environment that has a copy of peercron and links to its libraries. Returns that copy."""
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", venv], check=True)
+    [packages] = venv.glob("lib/*/site-packages")
+    for each in Path(aiohttp.__path__[0]).parent.iterdir():
+        if "peercron" not in each.name and each.suffix != ".pth":
+            (packages / each.name).symlink_to(each)
+    shutil.copytree(peercron.__path__[0], packages / "peercron")
+    app.start(venv / "bin/python", "main.py", cwd=app.folder.parent, PYTHONPATH="", PEERCRON_LOG_LEVEL="debug")
+    until(lambda: app.calls and "code_copied" in app.log, "a run and the copy")
+    return packages / "peercron"
 
 
-def test_a_run_gets_its_checkpoint_after_an_upgrade_in_place(app, tmp_path):
-    with_own_copy(app, tmp_path)("99.0.0")
-    (app.folder / "wants-checkpoint").touch()
-    until(lambda: "checkpoint" in app.calls, "a checkpoint")
-    assert "99.0.0" in json.dumps(until(lambda: app.get("/v1/status"), "the new node"))
-
-
-def test_the_node_does_not_give_way_to_an_older_release(app, tmp_path):
-    with_own_copy(app, tmp_path)("0.0.1")
+@pytest.mark.parametrize("version", ["99.0.0", "0.0.1", None], ids=["upgraded", "downgraded", "deleted"])
+def test_the_node_goes_on_with_its_own_release_whatever_happens_to_its_environment(app, tmp_path, version):
+    installed = start_in_own_environment(app, tmp_path / "venv")
     [node] = app.nodes()
-    assert "was replaced or deleted on the disk" in command(app, "status").stderr
-    until(lambda: "code_not_loaded" in app.log, "the error in the application's log")
-    assert (app.nodes(), loaded(app, UNUSED)) == ([node], [])
-
-
-def test_jobs_go_on_while_the_code_is_deleted_and_the_server_loads_when_it_is_back(app, tmp_path):
-    shutil.copytree(peercron.__path__[0], tmp_path / "lib/peercron")
-    start(app)
-    until(lambda: len(app.calls) >= 2, "a second run")
-    (tmp_path / "lib").rename(tmp_path / "away")
-    assert "was replaced or deleted on the disk" in command(app, "status").stderr
-    count = len(app.calls)
-    until(lambda: len(app.calls) >= count + 2, "further runs")
-    (tmp_path / "away").rename(tmp_path / "lib")
-    assert command(app, "status").returncode == 0
+    if version is None:
+        shutil.rmtree(tmp_path / "venv")
+    else:
+        (installed / "version.py").write_text(f"__version__ = {version!r}")
+        for module in ("daemon/http/app.py", "execution/guardian/main.py"):
+            (installed / module).write_text("raise SystemExit('another release')")
+        (app.folder / "wants-checkpoint").touch()
+    done = command(app, "status", "--output", "json")
+    assert (done.returncode, done.stderr) == (0, "")
+    assert [member["version"] for member in json.loads(done.stdout)["members"]] == [peercron.__version__]
+    assert b"<html" in Connection(read_record(app.folder)[0].urls, 60.0).request("GET", "/").body
+    assert command(app, "job", "add", "touch", "--every", "1s", "--", "touch", str(tmp_path / "ran")).returncode == 0
+    until(lambda: (tmp_path / "ran").exists() and (version is None or "checkpoint" in app.calls), "the runs")
+    assert app.nodes() == [node]

@@ -89,7 +89,7 @@ def node_spec(peers: Peers, options: Sequence[str], *, leaves: bool, is_worker: 
     variables = {name: os.environ[name] for name in setting_variables()}
     if is_worker:
         variables |= {name: os.environ.get(name, "") for name in _OF_WORKERS}
-    # A node loads some of its modules late. So it must not outlive the deployment in which it is installed.
+    # A node should not outlive the deployment in which it is installed.
     code = (os.path.realpath(sys.prefix), os.path.realpath(INSTALLED_IN), sys.version, installation.AT_START)
     asked = (peers.addresses, peers.is_given, peers.expect, leaves, list(options), variables, code)
     digest = hashlib.sha256(json.dumps(asked).encode())

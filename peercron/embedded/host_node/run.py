@@ -30,7 +30,9 @@ from peercron.embedded.peers import HTTP_OFFSET, url_scheme
 from peercron.errors import ConfigError
 from peercron.execution.attached.own_code import OwnCode
 from peercron.execution.attached.processes import AttachedProcesses
+from peercron.system.background_tasks import start_task
 from peercron.system.config.settings import Settings, load
+from peercron.system.late_imports import keep_copy
 from peercron.system.net.address import beside
 
 if TYPE_CHECKING:
@@ -247,6 +249,7 @@ class HostNode:
         from peercron.embedded.host_node.migration import Migration
 
         voters = asyncio.create_task(self._start_voters_as_they_come_free())
+        copying = start_task(keep_copy(self._folder))
         try:
             node_for_calls.remember(self._folder, self._spec)
             protocol = self._connections.serve_requests(running.api, running.node.clock)
@@ -258,6 +261,7 @@ class HostNode:
             await asyncio.Event().wait()
         finally:
             voters.cancel()
+            copying.cancel()
             self._connections.stop_listening()
             if self._record_file is not None:
                 os.close(self._record_file)

@@ -23,6 +23,7 @@ from peercron.execution.host_processes import Process, send_signal
 from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.leftover_processes import lock_holder
 from peercron.system.host.open_files_limit import SOFT_AT_START
+from peercron.system.late_imports import moved_code
 from peercron.system.linux import file_in_memory
 
 log = logging.getLogger(__name__)
@@ -34,14 +35,17 @@ _PROGRAM = (
     " main(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]), int(sys.argv[5]), sys.argv[6])"
 )
 _ROOT = Path(__file__).resolve().parents[3]
+#: The interpreter outside a virtual environment, which a deployment may delete.
+_BASE_PYTHON = os.path.realpath(getattr(sys, "_base_executable", sys.executable))
 _DIED = "the guardian died while it started"
 
 
 def _command(config: ExecutionConfig, channel: socket.socket, lock: int, options: Options) -> list[str]:
     # The guardian does not use the argument `guardian-of-...`. It only shows the node's name in `ps`.
     numbers = map(str, (channel.fileno(), lock, SOFT_AT_START))
-    arguments = (str(_ROOT), str(config.data_dir.resolve()), *numbers, json.dumps(options))
-    return [sys.executable, "-I", "-S", "-X", "utf8", "-c", _PROGRAM, *arguments, f"guardian-of-{config.node_name}"]
+    python, root = (_BASE_PYTHON, moved) if (moved := moved_code()) else (sys.executable, _ROOT)
+    arguments = (str(root), str(config.data_dir.resolve()), *numbers, json.dumps(options))
+    return [python, "-I", "-S", "-X", "utf8", "-c", _PROGRAM, *arguments, f"guardian-of-{config.node_name}"]
 
 
 def _spawn(config: ExecutionConfig, channel: socket.socket, lock: int, options: Options) -> subprocess.Popen[bytes]:
@@ -127,6 +131,7 @@ class GuardianProcess(asyncio.Protocol):
         options = Options(folder=os.path.realpath(folder), outlives_node=config.guardian_outlives_node)  # noqa: ASYNC240
         process: subprocess.Popen[bytes] | _UnrelatedProcess = _UnrelatedProcess(folder)
         try:
+            await asyncio.to_thread(moved_code)  # so that `_command` need not unpack it in the event loop
             if config.guardian_socket is None:
                 process = _spawn(config, guardians, lock, options)
             else:

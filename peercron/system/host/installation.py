@@ -11,6 +11,8 @@ from typing import Final
 #: The distributions of the HTTP server and client, as the names of their metadata begin.
 LIBRARIES: Final = ("aiohappyeyeballs-", "aiohttp-", "aiosignal-", "attrs-", "frozenlist-", "idna-", "multidict-",
                     "prometheus_client-", "propcache-", "yarl-")  # fmt: skip
+#: The packages of which a node may import modules late.
+PACKAGES: Final = ("peercron", *(name.removesuffix("-").replace("attrs", "attr") for name in LIBRARIES))
 VERSION_FILE: Final = Path(__file__).parents[2] / "version.py"
 
 
