@@ -9,12 +9,14 @@ import json
 import os
 import socket
 import sys
-from collections.abc import Iterable
+import zlib
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import lru_cache
 from importlib.util import find_spec
+from itertools import islice
 from pathlib import PurePath
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from peercron.client.release_folders import in_active_release
 
@@ -25,6 +27,10 @@ HEADER_BYTES_MAX: Final = 4_096
 #: Each application has these packages, so they tell nothing.
 _COMMON: Final = frozenset({"peercron", "django", "django_tasks"})
 _INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
+#: A sample has so many lines, out of the first bytes of the first files of a package.
+SAMPLE_LINES, SAMPLE_BYTES, SAMPLE_FILES = 24, 32_768, 32
+#: Lines that begin like this, or are shorter than this, are alike in most applications.
+_TRIVIAL, _LINE_BYTES_MIN = (b"import ", b"from ", b"@", b"#"), 10
 
 #: The modules of this process that define jobs.
 _with_jobs: dict[str, None] = {}
@@ -35,6 +41,8 @@ class ProgramCode(TypedDict):
     root: str
     #: Top-level package or module -> its real path.
     packages: dict[str, str]
+    #: Package -> 16 bits of the checksums of some of its lines. Two copies of a package have most of them in common.
+    samples: NotRequired[dict[str, list[int]]]
 
 
 def note_jobs_in(module: str) -> None:
@@ -50,12 +58,23 @@ def program_code(modules: Iterable[str] = ()) -> ProgramCode:
 def guess_headers() -> dict[str, str]:
     """Return the header for a request to a guessed address, or none if this program has no code that tells."""
     code = program_code()
-    # Two applications may share an environment, and the scripts of one may have another.
-    own = {name: path for name, path in code["packages"].items() if _INSTALLED.isdisjoint(PurePath(path).parts)}
-    packages = list((own or code["packages"]).items())
-    while len(text := json.dumps(ProgramCode(root=code["root"], packages=dict(packages)))) > HEADER_BYTES_MAX:
-        packages.pop()
+    packages = _telling(code["packages"])
+    samples = dict(code.get("samples", {}))
+    while (
+        len(text := json.dumps(ProgramCode(root=code["root"], packages=packages, samples=samples))) > HEADER_BYTES_MAX
+    ):
+        samples.pop(packages.popitem()[0], None)
     return {HEADER: text} if packages else {}
+
+
+def _telling(packages: dict[str, str]) -> dict[str, str]:
+    """Return the packages of the project, or else the installed ones.
+
+    Two applications may share an environment, and the scripts of one may have another.
+    """
+    return {name: path for name, path in packages.items() if _INSTALLED.isdisjoint(PurePath(path).parts)} or {
+        **packages
+    }
 
 
 def _django_modules() -> list[str]:
@@ -69,7 +88,28 @@ def _code_of(modules: tuple[str, ...]) -> ProgramCode:
     places = dict(filter(None, map(_package_of, modules)))
     packages = {name: in_active_release(path) for name, path in places.items() if name not in _COMMON}
     root = os.stat(os.sep)
-    return ProgramCode(root=f"{socket.gethostname()}:{root.st_dev}:{root.st_ino}", packages=packages)
+    samples = {name: _sample_of(places[name]) for name in _telling(packages)}
+    return ProgramCode(root=f"{socket.gethostname()}:{root.st_dev}:{root.st_ino}", packages=packages, samples=samples)
+
+
+@lru_cache(maxsize=64)
+def _sample_of(path: str) -> list[int]:
+    """Return the sample of a module or package. It takes the smallest checksums, so each copy picks the same lines."""
+    text = b""
+    for file in islice(_sources_in(path), SAMPLE_FILES):
+        with suppress(OSError), open(file, "rb") as source:
+            text += source.read(SAMPLE_BYTES - len(text))
+    lines = map(bytes.strip, text.splitlines())
+    checksums = {zlib.crc32(line) for line in lines if len(line) >= _LINE_BYTES_MIN and not line.startswith(_TRIVIAL)}
+    return [each & 0xFFFF for each in sorted(checksums)[:SAMPLE_LINES]]
+
+
+def _sources_in(path: str) -> Iterator[str]:
+    if os.path.isfile(path):
+        yield path
+    for parent, folders, files in islice(os.walk(path), SAMPLE_FILES):
+        folders[:] = sorted(name for name in folders if name.isidentifier() and name != "__pycache__")
+        yield from (os.path.join(parent, name) for name in sorted(files) if name.endswith(".py"))
 
 
 def _package_of(module: str) -> tuple[str, str] | None:

@@ -62,9 +62,11 @@ SETTINGS = 'INSTALLED_APPS = ["django_tasks"]\nTASKS = {"default": {"BACKEND": "
 TASKS = "from django_tasks import task\n\n@task\ndef where():\n    return __file__\n"
 
 
-def project(folder, package="shop"):
+def project(folder, package="shop", business="shoes"):
+    """Write an application. Those of different businesses have the same modules and jobs, but other models."""
     (folder / package).mkdir(parents=True)
-    for name, text in {"__init__": "", "jobs": JOBS, "settings": SETTINGS, "tasks": TASKS}.items():
+    models = "".join(f"def count_{business}_{number}(): ...\n" for number in range(30))
+    for name, text in {"__init__": "", "jobs": JOBS, "settings": SETTINGS, "tasks": TASKS, "models": models}.items():
         (folder / package / f"{name}.py").write_text(text)
     return folder
 
@@ -87,10 +89,10 @@ def script(port, folder, code, **more):
 
 @pytest.mark.parametrize("place", ["inside", "outside"])
 def test_a_script_reaches_its_own_application_and_no_other(tmp_path, place):
-    live, staging = project(tmp_path / "live"), project(tmp_path / "staging")
+    live, other = project(tmp_path / "live"), project(tmp_path / "other", business="books")
     project(live, "blog")
     with serving(tmp_path / "data", live, place=place) as (app, port):
-        for folder, module in ((staging, "shop.jobs"), (live, "blog.jobs")):
+        for folder, module in ((other, "shop.jobs"), (live, "blog.jobs")):
             for code in (CALL, WRITE):
                 error = script(port, folder, code.format(module))
                 assert error.startswith("ConfigError data_dir: "), error
@@ -101,8 +103,17 @@ def test_a_script_reaches_its_own_application_and_no_other(tmp_path, place):
         own = str(live / "shop" / "jobs.py")
         assert script(port, live, CALL.format("shop.jobs")) == own
         assert script(port, "/", CALL.format("shop.jobs"), PYTHONPATH=f"{ROOT}:{live}") == own
-        assert script(port, live, WRITE.format("shop.jobs")) == script(port, staging, WRITE.format("os")) == "written"
-        assert script(port, staging, CALL.format("shop.jobs"), PEERCRON_ADDR=f"127.0.0.1:{port}") == own
+        assert script(port, live, WRITE.format("shop.jobs")) == script(port, other, WRITE.format("os")) == "written"
+        assert script(port, other, CALL.format("shop.jobs"), PEERCRON_ADDR=f"127.0.0.1:{port}") == own
+
+
+def test_a_script_in_a_second_copy_of_the_code_is_served_with_one_warning(tmp_path):
+    live, copy = project(tmp_path / "live"), project(tmp_path / "copy")
+    (copy / "shop/jobs.py").write_text(f"{JOBS}\n@peercron.job\ndef of_the_next_release(): ...\n")
+    with serving(tmp_path / "data", live) as (app, port):
+        assert script(port, copy, CALL.format("shop.jobs")) == str(live / "shop" / "jobs.py")
+        assert script(port, copy, WRITE.format("shop.jobs")) == "written"
+        assert (app.log.count("script_from_copy"), str(copy) in app.log) == (1, True)
 
 
 def test_a_script_of_the_next_release_reaches_its_application(tmp_path):
@@ -114,12 +125,13 @@ def test_a_script_of_the_next_release_reaches_its_application(tmp_path):
 
 def test_a_task_of_django_reaches_only_its_own_project(tmp_path):
     pytest.importorskip("django_tasks")
-    live, staging, blog = project(tmp_path / "live"), project(tmp_path / "staging"), project(tmp_path / "b", "blog")
+    live, copy, blog = project(tmp_path / "live"), project(tmp_path / "copy"), project(tmp_path / "b", "blog")
+    other = project(tmp_path / "other", business="books")
     module, environ = "peercron.contrib.django.jobs", {"DJANGO_SETTINGS_MODULE": "shop.settings"}
     with serving(tmp_path / "data", live, module, **environ) as (_, port):
-        assert script(port, staging, TASK.format("shop")).startswith("ConfigError data_dir: ")
+        assert script(port, other, TASK.format("shop")).startswith("ConfigError data_dir: ")
         assert script(port, blog, TASK.format("blog")).startswith("ConfigError data_dir: ")
-        assert script(port, live, TASK.format("shop")) == "READY"
+        assert script(port, live, TASK.format("shop")) == script(port, copy, TASK.format("shop")) == "READY"
 
 
 def test_a_plain_node_serves_any_script(tmp_path):

@@ -70,3 +70,45 @@ def test_a_script_names_its_project_or_else_its_installed_packages_within_a_head
     monkeypatch.setattr(program_code, "program_code", lambda: code(**packages))
     text = program_code.guess_headers().get(program_code.HEADER)
     assert (text and list(json.loads(text)["packages"])) == sent
+
+
+def code_in(folder, **texts):
+    """Write these modules, and return the code of a program that has imported them."""
+    folder.mkdir()
+    paths = {name: folder / f"{name}.py" for name in texts}
+    for name, path in paths.items():
+        path.write_text(f"import peercron\n\n@peercron.job\ndef send_mail(to):\n    {texts[name]}\n")
+    samples = {name: program_code._sample_of(str(path)) for name, path in paths.items()}
+    return code(**{name: str(path) for name, path in paths.items()}) | {"samples": samples}
+
+
+def lines(word, count=100, first=0):
+    return "\n    ".join(f"print('{word}', {number})" for number in range(first, first + count))
+
+
+@pytest.mark.parametrize(
+    ("texts", "callee", "is_served"),
+    [
+        ({"tasks": lines("shop")}, "tasks:send_mail", True),
+        ({"tasks": lines("shop", first=15)}, "tasks:send_mail", True),
+        ({"tasks": lines("blog")}, "tasks:send_mail", False),
+        ({"tasks": lines("blog", 1)}, "", False),
+        ({"config": lines("config"), "tasks": lines("shop"), "new": lines("new")}, "", True),
+        ({"config": lines("config"), "blog": lines("blog")}, "", False),
+        ({"config": lines("config"), "users": lines("users"), "tasks": lines("blog")}, "tasks:send_mail", False),
+    ],
+    ids=["copy", "next release", "same names", "tiny", "new package", "same template", "other callee"],
+)
+def test_the_lines_of_a_script_tell_a_copy_of_the_application_from_another_one(tmp_path, texts, callee, is_served):
+    live = code_in(tmp_path / "live", config=lines("config"), users=lines("users"), tasks=lines("shop"))
+    script = code_in(tmp_path / "script", **texts)
+    assert serves(OwnCode(Path("/data"), live, AttachedProcesses()), script, callee) is is_served
+
+
+def test_shared_libraries_do_not_make_another_application_a_copy(tmp_path):
+    shared = code_in(tmp_path / "shared", mail=lines("mail"), users=lines("users"))
+    shop, blog = (code_in(tmp_path / name, tasks=lines(name)) for name in ("shop", "blog"))
+    for each in (shop, blog):
+        each["packages"] |= shared["packages"]
+        each["samples"] |= shared["samples"]
+    assert not serves(OwnCode(Path("/data"), shop, AttachedProcesses()), blog, "mail:send_mail")
