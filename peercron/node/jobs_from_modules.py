@@ -131,10 +131,10 @@ def module_of(state: ClusterState, key: str, group: str = "") -> str:
     return module if kind == "import" and its_group == group else ""
 
 
-def handover_command(state: ClusterState, keys: Collection[str], owner: str) -> ApplyJobs:
-    """Return the command that gives these jobs to another owner, and changes nothing else."""
-    jobs = [state.jobs[state.job_uids[key]] for key in keys if key in state.job_uids]
-    return ApplyJobs(tuple(replace(job.definition, owner=owner) for job in jobs), None)
+def handover_command(state: ClusterState, keys: Collection[str], owner: str, group: str = "") -> ApplyJobs:
+    """Return the command that only gives these jobs to another owner, and to a group of workers if one is named."""
+    jobs = [state.jobs[state.job_uids[key]].definition for key in keys if key in state.job_uids]
+    return ApplyJobs(tuple(replace(job, owner=owner, workers=(group,) if group else job.workers) for job in jobs), None)
 
 
 class JobImports:

@@ -233,6 +233,41 @@ def test_an_application_with_apscheduler_runs_unchanged(team, tmp_path):
     assert {key.partition("/")[0] for key in team.jobs()} == {"shop"}
 
 
+MOVING = """
+import logging, signal, peercron
+
+@peercron.job
+def receipt(number: int):
+    return number * 2
+
+if __name__ == "__main__":
+    logging.basicConfig()
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    peercron.start_in_thread(jobs=[receipt], in_process=True)
+    signal.sigwait([signal.SIGTERM])
+"""
+
+
+@pytest.mark.timeout(240)
+def test_the_jobs_of_an_application_follow_its_rolling_move_to_another_group(team, tmp_path):
+    def replica(group):
+        (folder := tmp_path / group).mkdir()
+        (folder / "shop.py").write_text(MOVING)
+        environ = team.environ(team.token(f"app-{group}", "worker", group=group, namespace="shop"))
+        return process(folder, environ | {"PEERCRON_ROLE": "worker"}, sys.executable, "shop.py")
+
+    team.fleet.request("PUT", "/v1/namespaces/shop", {"workers": ["web", "edge"]})
+    with replica("web") as old:
+        wait_for(team.jobs, "the job", 60)
+        with replica("edge"):
+            wait_for(lambda: "import_skipped" in (tmp_path / "edge/log").read_text(), "the warning", 60)
+            old.terminate()
+            team.fleet.request("DELETE", "/v1/tokens/app-web")
+            program = [sys.executable, "-c", "import shop; print(shop.receipt.enqueue_sync(21).result_sync(60))"]
+            assert subprocess.check_output(program, cwd=tmp_path / "edge", env=team.environ(team.ci)) == b"42\n"
+    assert (tmp_path / "edge/log").read_text().count("import_skipped") == 1
+
+
 HOOKED = """
 import asyncio, peercron
 

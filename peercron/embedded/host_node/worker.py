@@ -7,6 +7,7 @@ import logging
 import os
 import signal
 import socket
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -27,14 +28,18 @@ from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.execution.supervisor import application_of
 from peercron.formats.api.caller_headers import OWN_HEADER
 from peercron.formats.api.credentials import with_pin
+from peercron.system.background_tasks import start_task
 from peercron.system.config.worker_settings import WorkerSettings, load_worker
 from peercron.system.host.atomic_files import make_folders
+from peercron.system.late_imports import keep_copy
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.worker import Worker
 
 IMPORT_PATH: Final = "/v1/workers:import"
 #: Timeout of one request that defines jobs, and the pause before it is repeated.
 IMPORT_S, PAUSE_S = 10.0, 1.0
+#: Pause between two tries to take over the jobs that another group of workers has.
+TAKE_OVER_S: Final = 10.0
 
 log = logging.getLogger(__name__)
 
@@ -116,6 +121,8 @@ class HostWorker:
         self._targets: dict[str, str] | None = {}
         #: The modules of the last import.
         self._imported: list[str] = []
+        #: Its requests whose jobs were skipped, because the module has defined them for another group.
+        self._waiting: list[dict[str, Any]] = []
         #: The namespace of the jobs that name none, as the last response to an import has told.
         self._namespace = DEFAULT_NAMESPACE
 
@@ -143,18 +150,33 @@ class HostWorker:
         application.attempts.imported_target = lambda key: (
             None if self._targets is None or application.modules.has_news() else self._targets.get(key, "")
         )
+        copying = start_task(keep_copy(self._folder))
         try:
             await worker.ready.wait()
             while True:
                 while application.modules.has_news():
                     await self._import(worker.supervisor)
                 self._connections.announce(worker.settings.name, list(worker.settings.addresses), serves=True)
-                await application.processes.changed()
+                application.processes.confirm_import()
+                try:
+                    async with asyncio.timeout(TAKE_OVER_S if self._waiting else None):
+                        await application.processes.changed()
+                except TimeoutError:
+                    self._waiting = [body for body in self._waiting if not await self._take_over(body)]
         finally:
+            copying.cancel()
             self._connections.stop_listening()
 
+    async def _take_over(self, body: dict[str, Any]) -> bool:
+        """Repeat a request of the last import, and return whether the other group has given up its jobs."""
+        with suppress(PeercronError):
+            sent = body | {"is_repeated": True}
+            response = await asyncio.to_thread(self._connection().request, "POST", IMPORT_PATH, sent)
+            return not any("group" in each for each in response.json["skipped"])
+        return False
+
     async def _import(self, executor: Executor) -> None:
-        self._targets = None
+        self._targets, self._waiting = None, []
         targets: dict[str, str] = {}
         modules = _with_checked_pools(await executor.scan(renew_class_processes=False))
         self._imported = [each.module for each in modules]
@@ -236,6 +258,7 @@ class HostWorker:
             ):
                 for text in answer.get("warnings", ()):
                     log.warning("import_warning", extra={"reason": text})
+                self._waiting += [body] * any("group" in each for each in skipped)
                 keys = {each["job"] for each in skipped}
                 return {key: target for key, target in _targets_of(tables, self._namespace).items() if key not in keys}
             body["moved"] = moved

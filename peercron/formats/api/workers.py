@@ -165,6 +165,7 @@ class ImportBody(JsonObject):
     moved: keys of the jobs that it takes over from other modules of the same group
     kept: keys of jobs that are not deleted, because another module is about to take them over
     parameters: the names of the parameters of each function, by the `class` of its job
+    is_repeated: change nothing, unless the module's jobs can now be taken over from another group
     """
 
     module: Annotated[str, Meta(min_length=1, max_length=NAME_LENGTH_MAX)]
@@ -177,17 +178,20 @@ class ImportBody(JsonObject):
     parameters: Annotated[
         dict[str, list[str]] | None, must_be("an object with lists of names", _are_lists_of_names)
     ] = None
+    is_repeated: bool = False
 
 
 class SkippedImport(TypedDict):
     """A job that an import has left as it is, because it has another owner.
 
     module: the module of the same group that owns the job; empty: it has another kind of owner
+    group: the other group of workers for which the same module has defined the job
     """
 
     job: str
     reason: str
     module: str
+    group: NotRequired[str]
 
 
 class Imported(TypedDict):

@@ -262,6 +262,37 @@ async def test_it_moves_a_job_only_between_the_modules_of_its_group(site, applic
     assert site.node.state.jobs[uid].definition.task.target == "tasks:A"
 
 
+async def token_of_group(site, worker, group, namespace="shop"):
+    body = {"name": group, "scopes": ["worker"], "group": group, "namespace": namespace}
+    return (await site.ask("POST", "/v1/tokens", body, **worker.admin)).json["token"]
+
+
+@pytest.mark.parametrize("obstacle", ["", "token", "worker", "module"])
+async def test_its_jobs_follow_it_to_another_group_once_the_old_one_has_no_token_and_no_worker(site, worker, obstacle):
+    old, new = [await token_of_group(site, worker, group) for group in ("old", "new")]
+    await define(site, old, {}, {"name": "gone"})
+    uid = site.node.state.job_uids["shop/mail"]
+    if obstacle == "worker":
+        info = MemberInfo("w2.0a", "w2", "", "", level=site.node.state.level)
+        await site.node.do(OpenWorkerSession(info, 1, digest_of("6f" * 32), 15_000, digest_of(old)))
+    if obstacle != "token":
+        await site.ask("DELETE", "/v1/tokens/old", **worker.admin)
+    jobs = [{"name": "mail", "class": "app:Mail"}]
+    body = {"module": "blog" if obstacle == "module" else "app", "jobs": jobs}
+    answer = (await site.ask("POST", "/v1/workers:import", body, **with_token(new))).json
+    assert site.node.state.jobs[uid].definition.workers == ("old" if obstacle else "new",)
+    assert ("shop/gone" in site.node.state.job_uids, bool(answer["skipped"])) == (bool(obstacle),) * 2
+    assert ("peercron token revoke old" in str(answer)) == (obstacle == "token")
+
+
+async def test_an_import_that_only_waits_for_another_group_does_not_undo_a_later_one(site, worker, application):
+    await define(site, application, {})
+    await define(site, new := await token_of_group(site, worker, "new"), {}, {"name": "later"})
+    index, body = site.node.state.index, {"module": "app", "jobs": [{"name": "mail", "class": "app:Mail"}]}
+    answer = await site.ask("POST", "/v1/workers:import", body | {"is_repeated": True}, **with_token(new))
+    assert (site.node.state.index, [each["group"] for each in answer.json["skipped"]]) == (index, ["web"])
+
+
 @pytest.mark.parametrize(
     "table",
     [

@@ -9,9 +9,11 @@ from typing import Any
 from aiohttp import web
 
 from peercron.core.access import beyond_application, is_pool_of_application
+from peercron.core.cluster_state import ClusterState
 from peercron.core.names import short_name
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.request_parameters import fresh_state, own_key
 from peercron.daemon.http.short_names import own_job, own_spec
 from peercron.daemon.http.worker_runs import WORKER_RUN, WorkerRun
@@ -35,6 +37,7 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
 
     The token must have a namespace. Jobs that an earlier request has defined for the module, and that are missing now,
     are deleted, except those in `kept`. Jobs of other owners are never changed, except those in `moved`.
+    The module's jobs also move from a group that has no worker online, and no token with this namespace.
     A job may declare a pool that is named after the namespace.
     """
     sender: WorkerRun | None = request.get(WORKER_RUN)
@@ -57,9 +60,15 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
         problems = [Problem("pool", f"{foreign[0]} is outside the token's namespace; {advice}")]
     if problems:
         raise ConfigError(problems)
+    others, now_ms = _in_other_groups(state, owner), max(state.now_ms, request.app[CLOCK].wall_ms())
+    obstacles = {each: _obstacle(state, sender.namespace, each, now_ms) for each in set(others.values())}
+    left = [key for key, other in others.items() if not obstacles[other]]
+    if body.is_repeated and not left:
+        return {"changed": 0, "skipped": _skipped(state, document, group, others, obstacles)}
     asked = set(body.moved)
-    if moved := [spec.key for spec in document.specs if spec.key in asked and module_of(state, spec.key, group)]:
-        await commit(request, handover_command(state, moved, owner))
+    moved = [spec.key for spec in document.specs if spec.key in asked and module_of(state, spec.key, group)]
+    if moved or left:
+        await commit(request, handover_command(state, [*moved, *left], owner, sender.group))
         state = await fresh_state(request)
     limits = {spec.key: default_per_node(table) for spec, table in zip(document.specs, tables, strict=True)}
     # A worker learns its namespace only from the first response.
@@ -69,15 +78,38 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
         import_command(state, document, kept, lambda other: other.endswith(f"@{group}"), body.parameters, limits),
     )
     changed = int((await commit(request, command)).value or 0) if command is not None else 0
-    answer: api.Imported = {
-        "changed": changed,
-        "skipped": [
-            {"job": key, "reason": why, "module": module_of(state, key, group)} for key, why in skipped.items()
-        ],
-    }
+    answer: api.Imported = {"changed": changed, "skipped": _skipped(state, document, group, others, obstacles)}
     if (warnings := warnings_after_import(await fresh_state(request), document, skipped)) or document.resources:
         answer["warnings"] = warnings
     return answer
+
+
+def _in_other_groups(state: ClusterState, owner: str) -> dict[str, str]:
+    """Return key -> group of the jobs that the owner's module has defined for other groups in its namespace."""
+    prefix = f"{owner.rpartition('/')[0]}/"
+    owners = ((job.key, job.definition.owner) for job in state.jobs.values())
+    return {key: other.removeprefix(prefix) for key, other in owners if other.startswith(prefix) and other != owner}
+
+
+def _obstacle(state: ClusterState, namespace: str, group: str, now_ms: int) -> str:
+    """Return what must happen before the jobs of this group move, or "". With a token, it may come back."""
+    tokens = (each for each in state.tokens.values() if (each.namespace, each.group) == (namespace, group))
+    if names := sorted(each.name for each in tokens if each.alive(now_ms)):
+        return "stop its workers, and enter " + " && ".join(f"peercron token revoke {name}" for name in names)
+    return "stop its workers" if any(each.group == group and each.open for each in state.workers.values()) else ""
+
+
+def _skipped(
+    state: ClusterState, document: JobsDocument, group: str, others: dict[str, str], obstacles: dict[str, str]
+) -> list[api.SkippedImport]:
+    found = []
+    for key, reason in skipped_jobs(state, document).items():
+        entry: api.SkippedImport = {"job": key, "reason": reason, "module": module_of(state, key, group)}
+        if other := others.get(key):
+            entry["reason"] += f"; to move it here from the group {other}, {obstacles[other]}"
+            entry["group"] = other
+        found.append(entry)
+    return found
 
 
 def _read(owner: str, tables: list[dict[str, Any]]) -> JobsDocument:
