@@ -215,7 +215,7 @@ def name_parts(what: str, name: str) -> tuple[str, str]:
     """
     namespace, inner = _split(what, name, "/")
     if "/" in inner:
-        form = "NAME (in the namespace default) or NAMESPACE/NAME, with one slash"
+        form = "NAME or NAMESPACE/NAME, with one slash"
         raise ConfigError([Problem(what, f"must be {form}, got {name!r:.99}")])
     return namespace, inner
 

@@ -45,7 +45,7 @@ ENDLESS.append(ENDLESS)
         (lambda: key_path(""), "key: the name must not be empty"),
         (lambda: key_path("ops:"), "key: neither the name nor the namespace may be empty, got 'ops:'"),
         (lambda: key_path(":k"), "key: neither the name nor the namespace may be empty, got ':k'"),
-        (lambda: name_path("locks", "a/b/c"), "lock: must be NAME (in the namespace default) or NAMESPACE/NAME"),
+        (lambda: name_path("locks", "a/b/c"), "lock: must be NAME or NAMESPACE/NAME"),
         (lambda: resource_path("jobs", "a/"), "job: neither the name nor the namespace may be empty, got 'a/'"),
         (lambda: seconds(math.inf), "duration: must be finite, got inf"),
         (lambda: authorization("a\nb"), "token: must be one line of ASCII characters"),

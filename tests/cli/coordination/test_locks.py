@@ -37,7 +37,7 @@ def test_an_invalid_lock_name_is_refused(shell: Shell) -> None:
     wrong = shell("lock", "show", "a/b/c")
     assert (
         wrong.exit_code,
-        "must be NAME (in the namespace default) or NAMESPACE/NAME, with one slash, got 'a/b/c'" in wrong.stderr,
+        "must be NAME or NAMESPACE/NAME, with one slash, got 'a/b/c'" in wrong.stderr,
     ) == (2, True)
     wrong = shell("lock", "show", "ops/a b")
     assert (wrong.exit_code, "name: must be ASCII letters, digits" in wrong.stderr) == (2, True)
