@@ -134,7 +134,7 @@ def test_the_demo_ends_with_a_message_when_its_node_has_ended(tmp_path: Path) ->
 
 
 def test_the_shop_fails_in_its_first_minute_and_can_be_repaired(tmp_path: Path) -> None:
-    demo = start_demo("--nodes", "1", "-v", folder=tmp_path)
+    demo = start_demo("--nodes", "1", folder=tmp_path)
     assert demo.stdout is not None
 
     def line_with(*texts: str) -> str:

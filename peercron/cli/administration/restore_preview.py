@@ -25,11 +25,16 @@ def print_dry_run(options: Options, preview: RestorePreview, *, paused: bool) ->
         print_record(options, preview, _lines(options.zone, preview, paused=paused))
 
 
-def print_before_restore(options: Options, preview: RestorePreview, *, paused: bool, will_ask: bool) -> None:
-    """Print the preview where the question will be. Without a question, a program gets nothing but its format."""
-    if will_ask or options.output == "table":
-        print_labelled(options, _lines(options.zone, preview, paused=paused), err=will_ask)
-        print_line("", err=will_ask)
+def print_before_question(options: Options, preview: RestorePreview, *, paused: bool) -> None:
+    print_labelled(options, _lines(options.zone, preview, paused=paused), err=True)
+    print_line("", err=True)
+
+
+def print_after_result(options: Options, preview: RestorePreview, *, paused: bool) -> None:
+    """Print the preview below the table with the result, whose first lines a script may read."""
+    if options.output == "table":
+        print_line("")
+        print_labelled(options, _lines(options.zone, preview, paused=paused))
 
 
 def _lines(zone: Zone, preview: RestorePreview, *, paused: bool) -> list[tuple[str, str]]:

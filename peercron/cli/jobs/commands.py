@@ -239,7 +239,8 @@ def next_slots(name: str | None, count: int) -> None:
     slots = answer["next"]
     options.use_zone(answer["timezone"])
     columns: list[Column[Slot]] = [Column("LOCAL", lambda row: f"{row['local']}  {answer['timezone']}")]
-    if uses_colors(options):  # otherwise `format_instant` would repeat the local time, and not give the distance
+    # Without colors, `format_instant` repeats the local time and gives no distance. But scripts count the columns.
+    if uses_colors(options) or not terminal_width(options):
         columns.append(Column("WHEN", lambda row: format_instant(row["scheduled_for"], options)))
     if any("node" in row for row in slots):
         columns.append(Column("NODE", lambda row: row["node"] or "–"))

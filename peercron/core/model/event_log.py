@@ -92,7 +92,7 @@ def audit_event(
 ) -> Event:
     """Return an entry of the audit log as an event. The arguments are the fields of `history_rows.AuditEntry`."""
     facts = (("by", by), ("namespace", namespace)) if namespace else (("by", by),)
-    return Event(index, n, at_ms, AUDIT, what, name, details + facts)
+    return Event(index, n, at_ms, AUDIT, what, name, facts + details)
 
 
 def is_about(event: Event, names: Collection[str]) -> bool:

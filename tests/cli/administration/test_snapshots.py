@@ -152,7 +152,8 @@ def test_inspect_asks_no_node(shell: Shell, file: Path) -> None:
 
 def test_restore_replaces_data_only_with_force(shell: Shell, file: Path) -> None:
     output = shell.ok("snapshot", "restore", str(file))
-    assert f"2 jobs, 1 run, 4 slots in the ledger, 1 key of {HEADER.cluster}" in output
+    assert output.startswith(f"restored    2 jobs, 1 run, 4 slots in the ledger, 1 key of {HEADER.cluster}\n")
+    assert "\nwill run  " in output
     assert shell.node.state.generation == RESTORED_GENERATION
     assert shell.json("job", "list")
     before = digest(shell.node.state)

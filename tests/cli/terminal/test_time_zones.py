@@ -79,10 +79,17 @@ def test_each_job_of_a_file_is_described_in_one_zone(shell: Shell, command):
 
 
 @pytest.mark.parametrize("color", ["never", "always"])
-def test_job_next_prints_each_time_once_and_on_a_terminal_also_its_distance(shell: Shell, color):
+def test_on_a_terminal_job_next_prints_each_time_once(shell: Shell, color, monkeypatch):
+    monkeypatch.setattr("peercron.cli.jobs.commands.terminal_width", lambda _: 120)
     shell.ok("job", "add", "a", "--schedule", "30 4 * * *", "--tz", OF_JOB, "--shell", "true")
     output = shell.ok("job", "next", "a", "-n", "2", "--color", color, TZ=HOST)
     assert (output.count("04:30"), "WHEN" in output) == (2, color == "always")
+
+
+def test_in_a_pipe_job_next_has_the_instant_in_its_third_column(shell: Shell):
+    shell.ok("job", "add", "a", "--schedule", "30 4 * * *", "--tz", OF_JOB, "--shell", "true")
+    local, zone, when = shell.ok("job", "next", "a", "-n", "1", TZ=HOST).splitlines()[1].split()
+    assert (zone, when) == (OF_JOB, local)
 
 
 @pytest.mark.parametrize(

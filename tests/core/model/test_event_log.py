@@ -210,3 +210,9 @@ def test_the_audit_log_keeps_changes_of_data_apart_from_others(monkeypatch: pyte
     assert [event.index for event in log.after((5, 1), 2) or ()] == [6, 7]
     assert log.after((-1, 0)) is None
     assert log.after((9, 1)) == []
+
+
+def test_the_caller_is_the_first_fact_of_an_audit_entry() -> None:
+    """Scripts read it from the fifth column of `peercron events`."""
+    event = audit_event(1, 0, 0, "create_token", "ci", "shop", "root", (("scopes", "jobs"),))
+    assert [name for name, _ in event.facts] == ["by", "namespace", "scopes"]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 import click
 
 from peercron.cli.options import duration, options_of
@@ -26,7 +28,12 @@ Examples:
 )
 @click.option("--json", "as_json", is_flag=True, help="Print only a JSON summary to stdout, all else to stderr.")
 @click.option("--keep", is_flag=True, help="Keep the data directories and logs of the nodes.")
-@click.option("-v", "--verbose", is_flag=True, help="Print every run, as --json does.")
+@click.option(
+    "-v",
+    "--verbose",
+    is_flag=True,
+    help="Print every run. This is the default with --json, and into a pipe or file without --kill-leader-at.",
+)
 def demo(nodes: int, for_s: float | None, kill_at_s: float | None, as_json: bool, keep: bool, verbose: bool) -> int:
     """Run a cluster with sample jobs on this machine.
 
@@ -48,5 +55,6 @@ def demo(nodes: int, for_s: float | None, kill_at_s: float | None, as_json: bool
         raise click.BadParameter("must be less than --for", param_hint="--kill-leader-at")
     from peercron.cli.cluster.demo.scenario import Scenario
 
-    verbose = verbose or as_json or bool(options_of().verbose)
+    is_followed = kill_at_s is None and not sys.stdout.isatty()  # a script may wait for the line of a run
+    verbose = verbose or as_json or is_followed or bool(options_of().verbose)
     return Scenario(nodes=nodes, for_s=for_s, kill_at_s=kill_at_s, as_json=as_json, keep=keep, verbose=verbose).run()
