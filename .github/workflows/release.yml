@@ -21,6 +21,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+          fetch-depth: 0 # for the tests of the last release
       - uses: actions/setup-python@v7
         with:
           python-version: "3.11"
