@@ -49,6 +49,7 @@ from peercron.core.commands.snapshot_restore import (
 )
 from peercron.core.feature_level import joined, members_behind
 from peercron.core.limits import (
+    GENERATION_MAX,
     GENERATION_SHIFT,
     LOST_SUCCESSES_MAX,
     NAME_LENGTH_MAX,
@@ -243,7 +244,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     restored.now_ms = max(state.now_ms, restored.now_ms)
     restored.last_token = max(state.last_token, restored.last_token)
     restored.index = max(state.index, restored.index + 1)
-    generations, indexes = _skipped(restored.now_ms) if may_lack_tokens else (0, 0)
+    generations, indexes = _skipped(restored) if may_lack_tokens else (0, 0)
     begin_generation(restored, max(state.generation, restored.generation + generations) + 1, indexes)
     restored.roster_revision = restored.index
     if may_run_unknown:
@@ -281,14 +282,15 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
         state.statistics.recount(state.jobs.values(), state.leases.values())
 
 
-def _skipped(now_ms: int) -> tuple[int, int]:
+def _skipped(restored: ClusterState) -> tuple[int, int]:
     """Return how many generations and indexes to skip, to pass the fencing tokens of other clusters.
 
     The snapshot's cluster may have begun further generations. Another new cluster may have restored the same snapshot
     earlier, so the first index grows by one each millisecond. Half of a generation stays free for commands.
+    The upper half of the generations is used one by one, so that it lasts for thousands of further restores.
     """
-    halves, indexes = divmod(now_ms, 1 << (GENERATION_SHIFT - 1))
-    return UNKNOWN_GENERATIONS + halves, indexes
+    halves, indexes = divmod(restored.now_ms, 1 << (GENERATION_SHIFT - 1))
+    return UNKNOWN_GENERATIONS + halves if restored.generation < GENERATION_MAX // 2 else 0, indexes
 
 
 def _problems_of_cluster(state: ClusterState) -> dict[str, OpenAlert]:

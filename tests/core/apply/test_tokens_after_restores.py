@@ -53,3 +53,11 @@ def test_at_level_6_the_next_generation_begins(monkeypatch):
     monkeypatch.setattr("tests.core.builders.LEVEL", 6)
     snapshot, state = cluster("a"), cluster("p")
     assert (restored(snapshot, state).generation, state.index) == (2, 1 << GENERATION_SHIFT)
+
+
+def test_a_thousand_moves_to_new_clusters_each_begin_a_generation():
+    """A container without a volume restores its last snapshot at each start."""
+    state = cluster("a")
+    for move in range(1_000):
+        before, state = state.generation, new_cluster_with(state, NOW + move * SECOND)
+        assert state.generation > before, move
