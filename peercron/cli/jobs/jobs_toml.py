@@ -193,6 +193,7 @@ def print_changes(options: Options, changes: Sequence[Change], notes: Sequence[s
     """Print the planned or applied changes with their notes, and then the `notes` on the whole file.
 
     Unchanged jobs appear only in formats for programs, or for their notes. A note that fits no row goes to stderr.
+    So do the `notes` if nothing changes.
     """
     if options.for_people:
         for change in changes:
@@ -202,7 +203,9 @@ def print_changes(options: Options, changes: Sequence[Change], notes: Sequence[s
         for change in changes:
             if not rows_have_notes(options) or not _is_row(options, change):
                 print_notes(options, f"note: {_name_of(change)}: ", change.get("notes", ()))
-    print_notes(options, "note: ", notes)
+    has_changes = any(change["action"] in _SIGNS for change in changes)  # scripts compare the output with "no change"
+    for note in notes:
+        print_line(f"note: {options.zone.sentences(note)}", err=not (options.for_people and has_changes))
 
 
 def rows_have_notes(options: Options) -> bool:

@@ -25,8 +25,9 @@ def file(owner: str, *tables: str) -> str:
 
 def apply(shell: Shell, text: str, *options: str, path: str = "-") -> str:
     """Plan and apply a file. Returns the notes, which must be the same both times."""
-    outputs = [shell.ok(verb, "-f", path, *options, stdin=text) for verb in ("plan", "apply")]
-    planned, applied = ("\n".join(re.findall(r"note: (.*)", each)) for each in outputs)
+    results = [shell(verb, "-f", path, *options, stdin=text) for verb in ("plan", "apply")]
+    assert [each.exit_code for each in results] == [0, 0], results[-1].output
+    planned, applied = ("\n".join(re.findall(r"note: (.*)", each.output)) for each in results)
     assert planned == applied
     return applied
 

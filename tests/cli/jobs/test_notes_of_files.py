@@ -103,7 +103,7 @@ def test_a_repeated_apply_has_the_notes_of_the_lost_answer(shell: Shell, monkeyp
     shell.ok("apply", "-f", "-", stdin=POOL)
     monkeypatch.setattr("peercron.client.idempotency.key_header", lambda method, path: {"Idempotency-Key": "same"})
     text, both = f'{KEPT_POOL}[[jobs]]\nname = "a"\nshell = "x"\nnotify = "ops"', f"{shell.url},{shell.url}"
-    first, second = (shell.ok("apply", "-f", "-", stdin=text, PEERCRON_ADDR=both) for _ in range(2))
+    first, second = (shell("apply", "-f", "-", stdin=text, PEERCRON_ADDR=both).output for _ in range(2))
     *notes, last = second.splitlines()
     assert "the first answer was lost" in last
     assert len(notes) == 3
@@ -136,7 +136,7 @@ def test_job_edit_is_no_file_that_the_other_jobs_have_left(
     shell: Shell, monkeypatch: pytest.MonkeyPatch, added: str
 ) -> None:
     shell.ok("apply", "-f", "-", stdin='owner = "ops"\n' + JOB + JOB.replace('"a"', '"other"'))
-    assert "other" in shell.ok("plan", "-f", "-", stdin=f'owner = "ops"\n{JOB}')
+    assert "other" in shell("plan", "-f", "-", stdin=f'owner = "ops"\n{JOB}').stderr
     monkeypatch.setattr("click.edit", lambda text, **_: text + added)
     result = shell("job", "edit", "a", "--yes")
     assert (result.exit_code, "note:" in result.output) == (0, False)

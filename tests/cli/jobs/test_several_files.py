@@ -58,8 +58,9 @@ def test_prune_covers_the_owners_of_all_files(
     write("y/jobs.toml", Y, job("a"), job("new", 'moved_from = "old"\n'))
     shell.ok("apply", "-f", ".", "--prune")
     assert jobs(shell) == {"a": before["a"], "c": before["c"], "e": before["e"], "new": before["old"]}
-    note, last = shell.ok("plan", "-f", ".", "--prune", "--detailed-exitcode").splitlines()
-    assert ("jobs of the owner z, which stay: e;" in note, last) == (True, "no change")
+    assert shell.ok("plan", "-f", ".", "--prune", "--detailed-exitcode") == "no change\n"
+    result = shell("apply", "-f", ".", "--prune")
+    assert (result.stdout, "of the owner z, which stay: e;" in result.stderr) == ("applied: nothing to do\n", True)
 
 
 def test_bad_input_changes_nothing_and_names_its_file(shell: Shell) -> None:
