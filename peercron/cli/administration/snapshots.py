@@ -108,7 +108,7 @@ def inspect(file: Path) -> None:
 @yes_option
 @common()
 def restore(file: Path, force: bool, paused: bool, dry_run: bool, yes: bool) -> None:
-    """Restore the snapshot in FILE, and show which slots will run, and which stored secrets change.
+    """Restore the snapshot in FILE. Show which slots will run, and which stored secrets change.
 
     FILE may also be the name of a backup in `peercron snapshot list`, on whichever member it is. If the cluster already
     has data, the restore is refused unless --force is given.
