@@ -84,7 +84,7 @@ async def test_empty_names_are_refused(client: Client) -> None:
     ):
         with pytest.raises(ConfigError, match="empty"):
             await asking
-    with pytest.raises(ConfigError, match=r"must be NAME .* or NAMESPACE/NAME, with one slash, got 'a/b/c'"):
+    with pytest.raises(ConfigError, match=r"must be NAME or NAMESPACE/NAME, with one slash, got 'a/b/c'"):
         await client.lock("a/b/c").acquire()
 
 
@@ -412,7 +412,7 @@ async def test_the_ca_file_comes_from_the_environment(monkeypatch: pytest.Monkey
         with pytest.raises(ConfigError, match=r"cannot use /given/ca\.pem"):
             await client.status()
     monkeypatch.setenv("PEERCRON_CACERT", "")
-    assert Client("https://own:1")._connection._tls() is True, "an empty variable counts as unset"
+    assert Client("https://own:1")._connection._tls().check_hostname, "an empty variable counts as unset"
 
 
 def test_an_unknown_name_is_no_attribute_of_the_package() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 from collections.abc import AsyncIterator
 from contextlib import nullcontext
 from types import SimpleNamespace
@@ -240,4 +241,5 @@ def test_addresses_may_lack_their_scheme_and_must_have_a_valid_host() -> None:
 
 
 def test_the_certificates_of_nodes_are_checked() -> None:
-    assert AsyncConnection(["https://a:1"])._tls() is True
+    context = AsyncConnection(["https://a:1"])._tls()
+    assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)

@@ -19,6 +19,7 @@ import time
 import zoneinfo
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -262,6 +263,7 @@ class FakeRun:
         self.cancelled = threading.Event()
         self.cancel = self.cancelled.set
         self.shepherd = FakeSocket()
+        self.facts = SimpleNamespace(taken_params=())
         #: How long the client takes to close, in seconds.
         self.close_s = 3_600.0
         self._monkeypatch = monkeypatch
