@@ -15,7 +15,7 @@ from peercron.core.model.tokens import Scope
 from peercron.core.queries.jobs.jobs_by_topic import CHECKED
 from peercron.core.queries.namespaces import namespace_of_resource, namespace_of_uid
 from peercron.core.reasons import parts_of, words
-from peercron.views.doctor.finding import Finding, warning
+from peercron.views.doctor.finding import Finding, note, warning
 from peercron.views.name_lists import first_names
 
 #: `doctor` warns of a limit of which this share is used.
@@ -217,13 +217,14 @@ def refusal_of_worker(state: ClusterState, reason: str, group: str) -> str:
 
 
 def findings_on_limits(state: ClusterState) -> Iterator[Finding | None]:
-    """Yield a finding for each limit that is almost used up, and None for each other."""
+    """Yield a finding for each limit that is almost used up, and None for each other. A full one is a warning."""
     for limit in LIMITS.values():
         enough = WARNED_SHARE * limit.most
         usage = limit.usage(state) if limit.total is None or limit.total(state) >= enough else Usage()
         if (total := usage.total()) >= enough:
             what = f"it has {total} of at most {limit.most} {limit.noun}, which all namespaces share: {_largest(usage)}"
-            yield warning("shared_limit", "cluster", what, f"have their owners make room: {limit.advice}")
+            finding = warning if total >= limit.most else note
+            yield finding("shared_limit", "cluster", what, f"have their owners make room: {limit.advice}")
         else:
             yield None
 

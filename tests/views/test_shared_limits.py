@@ -118,4 +118,7 @@ def test_doctor_warns_of_a_limit_that_is_almost_used_up(state):
         assert not any(findings_on_limits(state))
         done(state, SilenceAlerts(f"{'shop' if n else 'bank'}/{n}", 1 << 40))
     (finding,) = filter(None, findings_on_limits(state))
-    assert finding.what.endswith("shop (89), bank (1)")
+    assert (finding.severity, finding.what.endswith("shop (89), bank (1)")) == ("note", True)
+    for n in range(90, 100):
+        done(state, SilenceAlerts(f"shop/{n}", 1 << 40))
+    assert [each.severity for each in filter(None, findings_on_limits(state))] == ["warning"]

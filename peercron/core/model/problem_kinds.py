@@ -164,3 +164,5 @@ _BY_RANK: Final = (
 KINDS: Final[dict[str, Kind]] = {kind.name: kind for kind in _BY_RANK}
 #: Name of a kind -> its place in lists. The most urgent has the lowest number.
 RANKS: Final[dict[str, int]] = {name: rank for rank, name in enumerate(KINDS)}
+#: These kinds announce a trouble while everything still works. So they change no exit code.
+ONLY_AHEAD: Final = frozenset({"token_expires"})

@@ -11,7 +11,7 @@ from peercron.core.error_lines import ErrorLine
 from peercron.core.limits import GAP_SLOTS_MAX
 from peercron.core.model.alerts import OF_QUEUES, OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.problem_kinds import KINDS
+from peercron.core.model.problem_kinds import KINDS, ONLY_AHEAD
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.queries.runs.lookups import find_run
 from peercron.views.error_lines import ERROR_LINE_LENGTH_MAX, FAILURES, error_line, error_line_of
@@ -86,8 +86,8 @@ class ListedProblem(NamedTuple):
 
     @property
     def is_wrong(self) -> bool:
-        """Return whether the problem counts for the exit code of `report`. A token that expires soon still works."""
-        return self.awaits_retry or (self.is_open and self.kind != ProblemKind.TOKEN_EXPIRES)
+        """Return whether the problem counts for the exit code of `report`."""
+        return self.awaits_retry or (self.is_open and self.kind not in ONLY_AHEAD)
 
     @property
     def is_of_job(self) -> bool:
@@ -136,6 +136,6 @@ def verdict_of(problems: Iterable[ListedProblem], *, has_leader: bool, members_a
     kinds = {problem.kind for problem in problems if problem.standing is Standing.OPEN}
     if ProblemKind.NOT_PLANNING in kinds or ProblemKind.TIME_AHEAD in kinds:
         return "not_planning"
-    if not members_are_well or kinds - _OF_JOBS - OF_QUEUES - {ProblemKind.TOKEN_EXPIRES}:
+    if not members_are_well or kinds - _OF_JOBS - OF_QUEUES - ONLY_AHEAD:
         return "degraded"
     return "attention" if kinds else "healthy"

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from peercron.cli.errors import DEGRADED, FAILED
+from peercron.core.model.alerts import OpenAlert, ProblemKind
 from tests.cli.conftest import Shell
 
 
@@ -62,3 +63,9 @@ def test_channel_test_prints_the_name_of_the_channel(shell: Shell) -> None:
 def test_the_end_of_a_silence_is_a_date_also_on_a_terminal(shell: Shell) -> None:
     for command in (("silence", "back*"), ("list",)):
         assert "silent until 2027-" in shell.ok("alert", *command, "--color", "always")
+
+
+def test_a_token_that_expires_soon_is_listed_and_changes_no_exit_code(shell: Shell) -> None:
+    state = shell.node.state
+    state.problems["token_expires ci"] = OpenAlert(ProblemKind.TOKEN_EXPIRES, "ci", state.now_ms, state.now_ms, 1)
+    assert "expires soon" in shell.ok("alert", "list")

@@ -41,7 +41,7 @@ async def test_the_team_sees_it_and_the_doctor_warns(teams, ci):
     report = await teams.ask("GET", "/v1/report", token=ci)
     assert ([each["name"] for each in report["troubles"]], bool(report["wrong"])) == (["shop/ci"], False)
     assert [(each["severity"], each["where"]) for each in await teams.findings("token_expires")] == [
-        ("warning", "token shop/ci")
+        ("note", "token shop/ci")
     ]
 
 

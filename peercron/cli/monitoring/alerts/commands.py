@@ -17,6 +17,7 @@ from peercron.cli.output import (
     print_rows,
     short_name,
 )
+from peercron.core.model.problem_kinds import ONLY_AHEAD
 from peercron.views.repair_texts import repair_text
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ def alert() -> None:
 @alert.command("list")
 @common()
 def list_alerts() -> int:
-    """List the open problems, the oldest first. Exit code 5 if there are any."""
+    """List the open problems, the oldest first. Exit code 5 if there are any, except tokens that expire soon."""
     options = options_of()
     answer: AlertList = options.get("/v1/alerts")
     # A problem whose job has succeeded since is only shown to people, because it does not count for the exit code.
@@ -60,7 +61,8 @@ def list_alerts() -> int:
         print_message(options, f"silent until {options.zone.phrase(silence['until'])}: {silence['pattern']}{why}")
     if options.for_people:
         print_message(options, f"alerts about the cluster go to {', '.join(answer['cluster']) or 'nobody'}")
-    return DEGRADED if answer["alerts"] or any(not row["recovered"] for row in others) else OK
+    has_alerts = any(row["problem"] not in ONLY_AHEAD for row in answer["alerts"])
+    return DEGRADED if has_alerts or any(not row["recovered"] for row in others) else OK
 
 
 def _as_alert(row: ProblemWithoutAlert) -> Alert:
