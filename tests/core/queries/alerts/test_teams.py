@@ -7,7 +7,7 @@ import pytest
 from peercron.core.commands.alerts import RouteAlerts, SetChannel, SilenceAlerts
 from peercron.core.commands.members import ExpireSession
 from peercron.core.commands.namespaces import SetNamespace
-from peercron.core.model.alerts import ChannelKind, ProblemKind
+from peercron.core.model.alerts import ChannelKind, OpenAlert, ProblemKind
 from peercron.core.queries.alerts.recipients import notify_of, teams_that_silence
 from tests.core.builders import HOUR, NOW, done
 from tests.core.worker_builders import with_workers
@@ -63,3 +63,17 @@ def test_a_team_is_silent_until_its_longest_silence_ends(state):
     done(state, SilenceAlerts("shop/web", 2 * HOUR, ""))
     assert teams_that_silence(state, ProblemKind.WORKERS_LOST, "web", NOW) == {"shop": NOW + 2 * HOUR}
     assert teams_that_silence(state, ProblemKind.WORKERS_LOST, "web", NOW + 2 * HOUR) == {}
+
+
+def test_a_team_gets_an_alias_for_a_name_of_another_team():
+    state = two_teams()
+
+    def alias(channel, subject, first_subject=""):
+        problem = OpenAlert(ProblemKind.FAILED, subject, 1, 1, 1, first_subject=first_subject)
+        return alias_for(state, channel, problem)
+
+    assert [alias("ops", "bank/pay"), alias("bank-chat", "bank/pay"), alias("shop-chat", "default/pay")] == [""] * 3
+    assert alias("shop-chat", "shop/pay", first_subject="bank/pay") == "shop/pay"
+    hidden = alias("shop-chat", "bank/pay")
+    assert (len(hidden), "bank" in hidden) == (16, False)
+    assert alias("shop-chat", "bank/renamed", first_subject="bank/pay") == hidden != alias("shop-chat", "bank/other")
