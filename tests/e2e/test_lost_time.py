@@ -49,7 +49,7 @@ def save(cluster: Cluster, folder: Path) -> Path:
     return file
 
 
-def test_a_restore_repeats_no_success_and_says_first_what_it_does(tmp_path: Path) -> None:
+def test_a_restore_repeats_no_success_and_says_what_it_does(tmp_path: Path) -> None:
     (secret := tmp_path / "secret").write_text("s" * 40)
     secret.chmod(0o600)
     with running(Cluster(tmp_path, size=1, flags=("--secret-file", str(secret)))) as cluster:
@@ -67,7 +67,7 @@ def test_a_restore_repeats_no_success_and_says_first_what_it_does(tmp_path: Path
         output = run(*node, "snapshot", "restore", file, "--force").stdout
         wait_until_decided(cluster, *jobs)
         assert starts(tmp_path) == sorted([*jobs, "retried"])
-        shown = [line.split()[:4] for line in output.partition("\n\nrestored")[0].splitlines()]
+        shown = [line.split()[:4] for line in output.partition("\n\n")[2].splitlines()]
         assert (shown[0][:3], shown[1]) == (["will", "run", "retried"], ["will", "not", "start", "unsure"])
         assert shown[-2:] == [["secrets", "go", "back", "changed"], ["secrets", "vanish", "new"]]
         assert "-value" not in output

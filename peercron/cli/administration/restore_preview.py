@@ -25,7 +25,8 @@ def print_dry_run(options: Options, preview: RestorePreview, *, paused: bool) ->
         print_record(options, preview, _lines(options.zone, preview, paused=paused))
 
 
-def print_before_question(options: Options, preview: RestorePreview, *, paused: bool) -> None:
+def print_before_restore(options: Options, preview: RestorePreview, *, paused: bool) -> None:
+    """Print the preview for a person, where the question will be."""
     print_labelled(options, _lines(options.zone, preview, paused=paused), err=True)
     print_line("", err=True)
 

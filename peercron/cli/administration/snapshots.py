@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from peercron.cli.administration import backups
-from peercron.cli.administration.restore_preview import print_after_result, print_before_question, print_dry_run
+from peercron.cli.administration.restore_preview import print_after_result, print_before_restore, print_dry_run
 from peercron.cli.errors import Conflict
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
 from peercron.cli.output import print_line, print_record
@@ -108,7 +108,7 @@ def inspect(file: Path) -> None:
 @yes_option
 @common()
 def restore(file: Path, force: bool, paused: bool, dry_run: bool, yes: bool) -> None:
-    """Restore the snapshot in FILE. Show which slots will run, and which stored secrets change.
+    """Restore the snapshot in FILE. Show which slots will run, and which stored secrets change: on a terminal, first.
 
     FILE may also be the name of a backup in `peercron snapshot list`, on whichever member it is. If the cluster already
     has data, the restore is refused unless --force is given.
@@ -120,13 +120,13 @@ def restore(file: Path, force: bool, paused: bool, dry_run: bool, yes: bool) -> 
         if preview is not None and dry_run:
             print_dry_run(options, preview, paused=paused)
             return
-        will_ask = force and not yes and sys.stdin.isatty()
-        if preview is not None and will_ask:
-            print_before_question(options, preview, paused=paused)
+        is_watched = (force and not yes and sys.stdin.isatty()) or (options.output == "table" and sys.stdout.isatty())
+        if preview is not None and is_watched:
+            print_before_restore(options, preview, paused=paused)
         if force:
             confirm(_question(options, header, has_preview=preview is not None), yes=yes)
         _restore(options, copy, header, preview, force=force, paused=paused)
-        if preview is not None and not will_ask:
+        if preview is not None and not is_watched:
             print_after_result(options, preview, paused=paused)
 
 

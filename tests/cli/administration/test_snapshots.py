@@ -9,6 +9,7 @@ import stat
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from aiohttp import web
@@ -177,6 +178,13 @@ def test_a_forced_restore_says_what_it_undoes_before_it_asks(
     for fact in (f"taken at {taken} UTC", "2 jobs", "later changes are lost", "may run again"):
         assert fact in refused.stderr
     assert shell("snapshot", "restore", str(file), "--force", "--yes").stderr == ""
+
+
+def test_on_a_terminal_a_restore_says_first_what_it_does(shell: Shell, file: Path, monkeypatch) -> None:
+    terminal = SimpleNamespace(isatty=lambda: True)
+    monkeypatch.setattr("peercron.cli.administration.snapshots.sys", SimpleNamespace(stdin=terminal, stdout=terminal))
+    output = shell("snapshot", "restore", str(file), "--force", "--yes").output
+    assert (output.startswith("will run  "), output.count("will run"), "\nrestored  " in output) == (True, 1, True)
 
 
 def test_a_restore_without_an_answer_is_sent_to_the_next_node(shell: Shell, file: Path) -> None:

@@ -9,7 +9,9 @@ from peercron.core.commands.members import ExpireSession
 from peercron.core.commands.namespaces import SetNamespace
 from peercron.core.model.alerts import ChannelKind, OpenAlert, ProblemKind
 from peercron.core.queries.alerts.recipients import notify_of, teams_that_silence
+from peercron.core.queries.alerts.teams import alias_for
 from tests.core.builders import HOUR, NOW, done
+from tests.core.two_teams import two_teams
 from tests.core.worker_builders import with_workers
 
 
