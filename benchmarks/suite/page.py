@@ -158,8 +158,9 @@ def _cron(figures: Figures) -> Iterator[str]:
     yield "## Beside cron"
     yield (
         "The same jobs run each minute under Debian's cron and under peercron: on one node, on three, on a worker and"
-        " in an application. Each trouble hits cron's host and one of peercron's together. It begins at a random moment,"
-        " which may fall between the starts of the two. So the latest starts do not show which of them copes better."
+        " in an application. Each trouble hits cron's host and one of peercron's together. It begins at a random"
+        " moment, which may fall between the starts of the two. So the latest starts do not show which of them copes"
+        " better."
     )
     yield _cron_table(figures)
 
