@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.deploy.service_hosts import service_host
@@ -10,6 +12,8 @@ pytestmark = pytest.mark.root
 
 INSTALL = "/opt/peercron/bin/peercron service install"
 MAIN_PID = "systemctl show --property=MainPID --value peercron"
+#: Any finding about the node, such as one on a slow machine, begins with "node cronhost:".
+OLD_ADDRESS = re.compile(r"cronhost:\d")
 #: Longer than the unit's WatchdogSec.
 PAUSE = f"pid=$({MAIN_PID}); kill -STOP $pid; sleep 15; kill -CONT $pid; true"
 OTHER = (
@@ -86,10 +90,10 @@ def test_a_renamed_host_runs_its_jobs_and_follows_the_advice(host):
     before = host.run(MAIN_PID)
     host.run("echo 127.0.1.1 cronhost >> /etc/hosts")  # as when DNS comes late
     host.wait_for("grep https://cronhost:8400 /tmp/url")
-    assert "cronhost:" not in host.attempt("peercron doctor").stdout
+    assert not OLD_ADDRESS.search(host.attempt("peercron doctor").stdout)
     assert host.run(MAIN_PID) == before
 
     rename(host, "newname")
     host.run(f"systemctl start peercron && {INSTALL} --self newname:7400")
     host.wait_for("grep https://newname:8400 /tmp/url")
-    assert "cronhost:" not in host.attempt("peercron doctor").stdout
+    assert not OLD_ADDRESS.search(host.attempt("peercron doctor").stdout)
