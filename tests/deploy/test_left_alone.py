@@ -229,6 +229,8 @@ def update_libc(site: Site, mirror: Path) -> None:
     for name in ADDRESSES:
         assert site.hosts[name].run("dpkg-query -Wf '${Version}' libc6").endswith("+update")
         wait_for(lambda name=name: main_process(name) != before[name], "the restart by needrestart")
+    # Some jobs have ended during the restart. A power cut before the new process reports them would repeat them.
+    site.hosts["a"].wait_for('runs=$(peercron run list --state running -o name) && test -z "$runs"')
 
 
 def test_each_job_that_cron_finishes_is_finished_by_peercron_and_started_once(site, deb, newer_libc) -> None:
