@@ -20,13 +20,19 @@ def fleet(tmp_path_factory):
         yield fleet
 
 
-def grep(fleet, text, job):
-    """Return the exit code and the output. They must be the same at the voter of the worker and at the other one."""
+def answers(fleet, text, job):
+    """Return the exit codes and the outputs of a search at the voter of the worker, and at the other one."""
     token, results = fleet._headers["Authorization"].split()[1], set()
     for node in fleet.cluster.nodes:
         env = {"PEERCRON_ADDR": f"{node.host}:{node.http_port}", "PEERCRON_TOKEN": token, "COLUMNS": "300"}
         result = CliRunner().invoke(cli, ["logs", "grep", text, "--job", job], env=env, catch_exceptions=False)
         results.add((result.exit_code, result.output))
+    return results
+
+
+def grep(fleet, text, job):
+    """Return the exit code and the output, which must be the same at both voters."""
+    results = answers(fleet, text, job)
     assert len(results) == 1, results
     return results.pop()
 
@@ -132,7 +138,14 @@ def test_a_live_run_without_a_file_is_named_unless_it_is_silent(fleet, tmp_path,
         wait_for((tmp_path / "out").exists, "the output")
         assert grep(fleet, "4711", name)[0] == 5
     wait_for(lambda: list(fleet.folder.glob(f"*/output/*{run_id}.log.times")), "the mark")
-    assert grep(fleet, "4711", name)[0] == 5
+
+    def has_caught_up():
+        """Within a second, the file gets what waits in memory. No search is complete before that, or afterwards."""
+        is_found = all(code == 0 for code, _ in answers(fleet, "4711", name))
+        assert {code for code, _ in answers(fleet, "absent", name)} == {5}
+        return is_found
+
+    wait_for(has_caught_up, "the bytes from memory")
     fleet.request("POST", f"/v1/runs/{run_id}:cancel", {})
 
 
