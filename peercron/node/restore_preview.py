@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from peercron.core import rules
 from peercron.core.apply import apply
-from peercron.core.apply.snapshot_restore import adopt, pause_snapshot
+from peercron.core.apply.snapshot_restore import adopt_in_steps, pause_snapshot
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
@@ -23,7 +23,8 @@ from peercron.core.queries.slots.lost_time import MAY_HAVE_STARTED, starts_at_mo
 from peercron.core.row_copies import replace
 from peercron.core.schedule.moved_slots import skipped_slots
 from peercron.core.schedule.slots import ScheduleError
-from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
+from peercron.node.gradual_release import release_gradually, replaceable_tables
 from peercron.node.lost_successes import Search
 from peercron.node.snapshot_restore import successes_of_level_6
 
@@ -55,7 +56,7 @@ async def preview_restore(search: Search, level: int, *, paused: bool) -> Previe
     if paused:
         pause_snapshot(older)
     live = [older.runs[run_id] for run_ids in older.live_runs.values() for run_id in run_ids]
-    adopt(state, older)
+    await list_cooperatively(adopt_in_steps(state, older))
     if (command := successes_of_level_6(search, level)) is not None:
         apply(state, command, state.now_ms)
     preview = Preview([], [], [])
@@ -75,6 +76,7 @@ async def preview_restore(search: Search, level: int, *, paused: bool) -> Previe
     known = {run.id for run in live}
     for slots in preview:
         slots[:] = [_with_true_id(each, known) async for each in iterate_cooperatively(slots)]
+    release_gradually(replaceable_tables(state))
     return preview
 
 

@@ -440,9 +440,10 @@ def update_turns(state: ClusterState, job: Job, *, granting: bool = True) -> Non
     `granting`: see `admit`.
     """
     order_flows(state, job)
-    for run in unblocked_runs(state, job):
-        if run.done_by and not is_under_way(run):
-            end(state, run, RunState.SKIPPED, coded("done_by", run.done_by))
+    if any(run.done_by for run in live_runs(state, job.uid)):
+        for run in unblocked_runs(state, job):
+            if run.done_by and not is_under_way(run):
+                end(state, run, RunState.SKIPPED, coded("done_by", run.done_by))
     in_turn = runs_in_turn(state, job)
     _hold_back(state, job, in_turn)
     offered = set[str]()
@@ -456,7 +457,7 @@ def update_turns(state: ClusterState, job: Job, *, granting: bool = True) -> Non
                 take_turn(state, job, run)
             else:
                 wait(state, run, NEXT_GRANT)
-        in_turn = runs_in_turn(state, job)
+        in_turn = [] if offered.issuperset(state.live_runs.get(job.uid, ())) else runs_in_turn(state, job)
     state.touch(job.uid)
 
 

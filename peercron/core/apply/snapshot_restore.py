@@ -10,7 +10,7 @@ If that was another cluster, its attempts may still run: see `old_cluster_nodes`
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sized
+from collections.abc import Iterable, Iterator, Mapping, Sized
 from dataclasses import fields
 from functools import cache
 from hashlib import blake2b
@@ -225,6 +225,12 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     `queries.slots.lost_time` has the exceptions.
     All changes are made in `restored` first, so `state` stays unchanged if one of them raises an exception.
     """
+    for _ in adopt_in_steps(state, restored):
+        pass
+
+
+def adopt_in_steps(state: ClusterState, restored: ClusterState) -> Iterator[None]:
+    """Do the work of `adopt`, and yield before each step that is long in a large snapshot."""
     tokens, namespaces = tokens_after_restore(state, restored), namespaces_after_restore(state, restored)
     restored.resource_owners = owners_after_restore(state, restored, namespaces)
     is_older = restored.level not in rules.REPAIRS and state.level in rules.REPAIRS
@@ -255,10 +261,13 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     if is_older:
         adopt_repairs(restored)
     restored.lost_successes, restored.staged_successes = state.staged_successes, {}
+    yield
     if restored.level in rules.LOST_TIME:
         begin_lost_time(restored, restored.now_ms)
+    yield
     if may_still_run:
         await_workers(restored)
+        yield
         _release_old_cluster(restored, disconnect_attempts(restored, *old_nodes))
     else:
         _release_old_cluster(restored, keep_inherited_attempts(restored, inherited) if inherited else None)

@@ -24,7 +24,7 @@ class UnrepairedFlow:
     unfinished: tuple[str, ...] = ()
     #: True: a step has failed, or was cut short. False: at most a pause or an edit has stopped the flow.
     is_wrong: bool = False
-    #: Ids of its runs in `ClusterState.unrepaired_runs`, in order of their ends.
+    #: Ids of its runs in `ClusterState.unrepaired_runs`, sorted by job uid, and then in order of their ends.
     runs: tuple[str, ...] = ()
     #: True: `runs` lacks no step that has begun without success. That may not hold for a flow of an older level.
     has_all_runs: bool = False

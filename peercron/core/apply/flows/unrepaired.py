@@ -6,6 +6,7 @@ first step without success on, each run of the flow's work is kept.
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping
 
 from peercron.core import rules
@@ -61,11 +62,14 @@ def keep_run(state: ClusterState, run: Run, packed: bytes) -> None:
         row = _new_row(state, job, flow, state.flow_steps[flow.id].values())
     if row is None:
         return
+    # Only this step is weighed again, because one command can end all steps of the flow.
+    of_other_steps = row.weight - _weight(state, row, row.runs[_span(row, run.job_uid)])
     if run.state is RunState.SUCCEEDED:
         row = replace(row, failed=_without(row.failed, run.job_uid), unfinished=_without(row.unfinished, run.job_uid))
     elif run.state in FAILURES and run.flow == row.flow_id and job is not None and not _is_of_item(job, run):
         row = replace(row, failed=(*_without(row.failed, run.job_uid), run.id), is_wrong=True)
-    _store(state, work, _with_run(state, row, run.id, packed))
+    row = _with_run(state, row, run.id, packed)
+    _store(state, work, replace(row, weight=of_other_steps + _weight(state, row, row.runs[_span(row, run.job_uid)])))
 
 
 def note_skipped_step(state: ClusterState, flow: Flow, step: Step) -> None:
@@ -82,7 +86,17 @@ def _is_of_item(first: Job, run: Run) -> bool:
 
 
 def _without(run_ids: tuple[str, ...], job_uid: str) -> tuple[str, ...]:
-    return tuple([run_id for run_id in run_ids if not run_id.startswith(f"{job_uid}/")])
+    start = f"{job_uid}/"
+    return tuple([run_id for run_id in run_ids if not run_id.startswith(start)])
+
+
+def _span(row: UnrepairedFlow, job_uid: str) -> slice:
+    """Return where `row.runs` has the runs of this step."""
+    return slice(bisect_left(row.runs, job_uid, key=_uid_of), bisect_right(row.runs, job_uid, key=_uid_of))
+
+
+def _uid_of(run_id: str) -> str:
+    return run_id.partition("/")[0]
 
 
 def _row(state: ClusterState, work: str) -> UnrepairedFlow | None:
@@ -100,20 +114,21 @@ def _new_row(state: ClusterState, job: Job, flow: Flow, steps: Iterable[Step]) -
         if (packed := next(packed_rows_of(state.ended_runs, step.run_id), None)) is not None:
             row = _with_run(state, row, step.run_id, packed)
         has_all = has_all and packed is not None
-    return replace(row, has_all_runs=has_all)
+    return _weighed(state, replace(row, has_all_runs=has_all))
 
 
 def _with_run(state: ClusterState, row: UnrepairedFlow, run_id: str, packed: bytes) -> UnrepairedFlow:
     """Store a run, and return the row with it. A step keeps its last runs, and drops first those that never began."""
-    uid = run_id.partition("/")[0]
+    uid = _uid_of(run_id)
     kept = state.unrepaired_runs.setdefault(uid, {})
     if run_id in kept:
         return row
-    kept[run_id], runs = packed, [*row.runs, run_id]
-    earlier = [each for each in row.runs if each.startswith(f"{uid}/")]
+    kept[run_id], runs, span = packed, list(row.runs), _span(row, uid)
+    earlier = runs[span]
     if len(earlier) >= UNREPAIRED_RUNS_PER_STEP_MAX:
-        runs.remove(least := min(earlier, key=lambda each: _worth(uid, kept[each])))
+        earlier.remove(least := min(earlier, key=lambda each: _worth(uid, kept[each])))
         _drop_runs(state, [least])
+    runs[span] = [*earlier, run_id]
     return replace(row, runs=tuple(runs))
 
 
@@ -127,7 +142,7 @@ def note_reopened(state: ClusterState, flow: Flow) -> None:
     job = state.jobs[flow.job_uid]
     row = _row(state, work := work_of(job, flow))
     if row is not None and row.flow_id == flow.id:
-        _store(state, work, replace(row, packed=b""))
+        _store(state, work, _weighed(state, replace(row, packed=b"")))
 
 
 def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None:
@@ -162,7 +177,7 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
         is_wrong=undone.is_wrong or row.is_wrong,
         is_cancelled=undone.is_cancelled,
     )
-    _store(state, work, row)
+    _store(state, work, _weighed(state, row))
     if is_known or is_new:
         _keep_limits(state, job.uid)
     else:
@@ -230,13 +245,21 @@ def _drop_oldest(state: ClusterState, job_uid: str) -> bool:
     return bool(work)
 
 
-def _store(state: ClusterState, work: str, row: UnrepairedFlow) -> None:
-    uid, before = work.partition("/")[0], _row(state, work)
+def _weighed(state: ClusterState, row: UnrepairedFlow) -> UnrepairedFlow:
+    return replace(row, weight=_weight(state, row, row.runs))
+
+
+def _weight(state: ClusterState, row: UnrepairedFlow, run_ids: Iterable[str]) -> int:
+    """Return the bytes of the row, and of these of its runs."""
     weight = ROW_BYTES + ID_BYTES * (len(row.failed) + len(row.unfinished) + len(row.runs)) + len(row.packed)
     weight += sum([len(name) + len(value) for name, value in row.params])
-    weight += sum([len(state.unrepaired_runs[run_id.partition("/")[0]][run_id]) for run_id in row.runs])
-    state.unrepaired_flows.setdefault(uid, {})[work] = replace(row, weight=weight)
-    state.unrepaired_weights[uid] = state.unrepaired_weights.get(uid, 0) + weight - (before.weight if before else 0)
+    return weight + sum([len(state.unrepaired_runs[_uid_of(run_id)][run_id]) for run_id in run_ids])
+
+
+def _store(state: ClusterState, work: str, row: UnrepairedFlow) -> None:
+    uid, before = _uid_of(work), _row(state, work)
+    state.unrepaired_flows.setdefault(uid, {})[work] = row
+    state.unrepaired_weights[uid] = state.unrepaired_weights.get(uid, 0) + row.weight - (before.weight if before else 0)
 
 
 def release(state: ClusterState, work: str) -> None:

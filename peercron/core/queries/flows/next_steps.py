@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from functools import lru_cache
 from graphlib import TopologicalSorter
 from typing import Final, NamedTuple
 
@@ -202,6 +203,7 @@ def _unmet(require: Require, ends: Mapping[str, Step]) -> str:
     return coded("upstream_since", named, require.value, origin(skipped.reason))
 
 
+@lru_cache(maxsize=1)  # a thousand steps can end for the same reason
 def origin(reason: str) -> str:
     """Return the root cause of a chain of skipped steps. `reason` is the reason of any step in the chain."""
     parts = parts_of(reason)

@@ -209,6 +209,19 @@ def test_a_step_keeps_few_runs_however_often_it_is_retried():
     assert [*map(len, shop.state.unrepaired_runs.values())] == [UNREPAIRED_RUNS_PER_STEP_MAX]
 
 
+def test_the_weight_of_a_live_flow_follows_each_run_that_it_keeps_or_drops():
+    shop = Shop()
+    put(shop.state, "bill", **SHIP)
+    flow = shop.do(CallHook("default/split"))
+    shop.ends("split")
+    for _ in range(UNREPAIRED_RUNS_PER_STEP_MAX + 2):  # "bill" keeps the flow live
+        shop.ends("ship", FAILED)
+        row = shop.state.unrepaired_flows[job(shop.state, "split").uid][flow]
+        kept = shop.state.unrepaired_runs[job(shop.state, "ship").uid].values()
+        assert row.weight == unrepaired.ROW_BYTES + unrepaired.ID_BYTES * (1 + len(kept)) + sum(map(len, kept))
+        shop.do(RetryFlow(flow, "default/ship"))
+
+
 def test_retries_leave_room_for_new_flows(monkeypatch):
     monkeypatch.setattr(retry_and_cancel, "QUEUED_SLOTS_MAX", 2)
     shop = Shop()

@@ -10,6 +10,7 @@ from aiohttp import web
 
 from peercron.core.access import beyond_application, is_pool_of_application
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Job
 from peercron.core.names import short_name
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
@@ -22,6 +23,7 @@ from peercron.execution.attached.part_limits import default_per_node
 from peercron.formats.api import workers as api
 from peercron.formats.jobspec.declared_pools import contradictions, split_pool
 from peercron.formats.jobspec.parse import JobsDocument, read_document
+from peercron.node.cooperative_iteration import filter_cooperatively
 from peercron.node.jobs_from_modules import (
     handover_command,
     import_command,
@@ -60,7 +62,7 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
         problems = [Problem("pool", f"{foreign[0]} is outside the token's namespace; {advice}")]
     if problems:
         raise ConfigError(problems)
-    others, now_ms = _in_other_groups(state, owner), max(state.now_ms, request.app[CLOCK].wall_ms())
+    others, now_ms = await _in_other_groups(state, owner), max(state.now_ms, request.app[CLOCK].wall_ms())
     obstacles = {each: _obstacle(state, sender.namespace, each, now_ms) for each in set(others.values())}
     left = [key for key, other in others.items() if not obstacles[other]]
     if body.is_repeated and not left:
@@ -84,11 +86,16 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     return answer
 
 
-def _in_other_groups(state: ClusterState, owner: str) -> dict[str, str]:
+async def _in_other_groups(state: ClusterState, owner: str) -> dict[str, str]:
     """Return key -> group of the jobs that the owner's module has defined for other groups in its namespace."""
     prefix = f"{owner.rpartition('/')[0]}/"
-    owners = ((job.key, job.definition.owner) for job in state.jobs.values())
-    return {key: other.removeprefix(prefix) for key, other in owners if other.startswith(prefix) and other != owner}
+
+    def is_of_other(job: Job) -> bool:
+        return job.definition.owner.startswith(prefix) and job.definition.owner != owner
+
+    found = await filter_cooperatively(is_of_other, state.jobs.values())
+    current = [state.jobs[job.uid] for job in found if job.uid in state.jobs]  # they may have changed meanwhile
+    return {job.key: job.definition.owner.removeprefix(prefix) for job in current if is_of_other(job)}
 
 
 def _obstacle(state: ClusterState, namespace: str, group: str, now_ms: int) -> str:
