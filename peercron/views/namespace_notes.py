@@ -106,7 +106,8 @@ def _on_new_groups(state: ClusterState, before: Namespace, row: Namespace) -> It
     teams = [each.name for each in state.namespaces.values() if not new.isdisjoint(each.workers)]
     if teams:
         yield f"workers: it shares a group with {first_names(teams)}, so they can read each other's secrets and data"
-    jobs = (job.definition for job in state.jobs.values() if not new.isdisjoint(job.definition.workers))
+    on_workers = [job.definition for job in state.jobs.values() if job.definition.workers]
+    jobs = (job for job in on_workers if not new.isdisjoint(job.workers))
     if keys := [job.key for job in jobs if job.namespace != row.name and job.namespace not in teams]:
         yield f"workers: the team can now read the secrets and use the tokens of {_listed(keys)}, which run there too"
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.jobs import Job
+from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.namespaces import EndedNamespace, Namespace
 from peercron.core.model.tokens import Token
 from peercron.core.model.workers import Worker
@@ -35,7 +35,7 @@ def leftovers_of(state: ClusterState, name: str) -> Leftovers:
     prefix, row = f"{name}/", state.namespaces.get(name, Namespace(name))
     ended = state.ended_namespaces.get(name, EndedNamespace(0))
     others = [each for each in state.namespaces.values() if each.name != name]
-    foreign = [job.definition for job in state.jobs.values() if job.definition.namespace != name]
+    jobs, foreign = _own_and_foreign(state, name)
     in_use = {group for each in others for group in each.workers}
     in_use.update([group for each in foreign for group in each.workers])
     in_use.update([token.group for token in state.tokens.values() if token.namespace not in ("", name)])
@@ -49,7 +49,7 @@ def leftovers_of(state: ClusterState, name: str) -> Leftovers:
     pools = {each.pool for each in foreign}.union(*[each.pools for each in others])
     calendars = {calendar for each in foreign for calendar in (*each.include, *each.exclude)}
     return Leftovers(
-        jobs=[job for job in state.jobs.values() if job.definition.namespace == name],
+        jobs=jobs,
         tokens=tokens,
         workers=[each for each in workers if each.group in own_groups or (each.token_name, each.group) in revoked],
         secrets=sorted(state.secrets.get(name, ())),
@@ -59,6 +59,18 @@ def leftovers_of(state: ClusterState, name: str) -> Leftovers:
         silences=sorted([pattern for pattern in state.silences if pattern.startswith(prefix)]),
         shared_groups=sorted(groups & in_use),
     )
+
+
+def _own_and_foreign(state: ClusterState, name: str) -> tuple[list[Job], list[Definition]]:
+    """Return the namespace's jobs, and the others that use workers, a pool or a calendar. Reads each job only once."""
+    own, foreign = list[Job](), list[Definition]()
+    for job in state.jobs.values():
+        each = job.definition
+        if each.namespace == name:
+            own.append(job)
+        elif each.workers or each.pool or each.include or each.exclude:
+            foreign.append(each)
+    return own, foreign
 
 
 def _without(token: Token, name: str, groups: set[str], proxy_groups: set[str]) -> Token | None:
