@@ -16,6 +16,7 @@ from peercron.first_use import lazy_pattern
 #: The characters that RFC 3986 allows in a path and in a query, besides letters, digits and "-._~".
 _ALLOWED: Final = "%/?:@!$&'()*+,;="
 _LONE_PERCENT: Final = lazy_pattern(r"%(?![0-9A-Fa-f]{2})")
+_LOGIN_ALONE: Final = lazy_pattern(r"[^/?#]*//[^/?#]*@(?:[/?#]|$)")
 
 
 def url_as_written(text: str, base: URL | None = None) -> URL:
@@ -30,7 +31,9 @@ def url_as_written(text: str, base: URL | None = None) -> URL:
     """
     try:
         parts, given = urlsplit(text), URL(text)
-    except IndexError:  # yarl's answer to "http://[::1]@"
+    except (IndexError, ValueError) as error:  # for "http://[::1]@", the error depends on the version of Python
+        if isinstance(error, ValueError) and not _LOGIN_ALONE.match(text):
+            raise
         raise ValueError("a URL has a login, but no host") from None
     is_unchanged = given.raw_host and (given.raw_path, given.raw_query_string) == (parts.path, parts.query)
     if is_unchanged and base is None and "#" not in text:
