@@ -64,7 +64,7 @@ def keep_run(state: ClusterState, run: Run, packed: bytes) -> None:
         return
     # Only this step is weighed again, because one command can end all steps of the flow.
     of_other_steps = row.weight - _weight(state, row, row.runs[_span(row, run.job_uid)])
-    if run.state is RunState.SUCCEEDED:
+    if run.state is RunState.SUCCEEDED or (run.state is RunState.SKIPPED and run.done_by):
         row = replace(row, failed=_without(row.failed, run.job_uid), unfinished=_without(row.unfinished, run.job_uid))
     elif run.state in FAILURES and run.flow == row.flow_id and job is not None and not _is_of_item(job, run):
         row = replace(row, failed=(*_without(row.failed, run.job_uid), run.id), is_wrong=True)
@@ -153,7 +153,10 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
     row = _row(state, work := work_of(job, flow))
     if not any(map(is_left, steps.values())):
         release(state, work)
-        close_failures(state, row.failed if row is not None else (), coded("over_not_needed"), is_well=False)
+        # A step that has succeeded in this flow has failed after that, in a repetition. That stays a problem.
+        succeeded = {_uid_of(step.run_id) for step in steps.values() if step.state is RunState.SUCCEEDED}
+        over = [run_id for run_id in row.failed if _uid_of(run_id) not in succeeded] if row is not None else []
+        close_failures(state, over, coded("over_not_needed"), is_well=False)
         for done in _same_requests(state, flow):
             failed = state.unrepaired_flows[job.uid][done].failed
             release(state, done)

@@ -116,6 +116,28 @@ def test_the_alerts_end_with_the_last_repair_in_any_order():
     assert (shop.alerts(), shop.kept(), shop.state.unrepaired_runs) == (set(), [], {})
 
 
+def test_a_failed_repetition_is_over_when_a_retry_finds_the_earlier_success():
+    shop = Shop()
+    flow = shop.order("ship")
+    shop.do(RetryFlow(flow, "default/split"))
+    shop.finish("split")
+    assert "failed split" in shop.alerts()
+    shop.do(RetryFlow(flow))
+    assert [run.job_key for run in shop.state.runs.values()] == ["default/ship"]
+    assert "failed split" not in shop.alerts()
+
+
+def test_the_end_of_a_slots_first_flow_does_not_hide_a_failed_repetition():
+    shop = Shop()
+    put(shop.state, "split", overlap=Overlap.ALLOW)
+    fired(shop.state, slot := NOW + SECOND, name="split")
+    shop.ends("split")
+    shop.do(Backfill("default/split", (slot,), force=True, at_once=2))
+    shop.ends("split", FAILED)
+    shop.ends("ship")
+    assert (shop.state.runs, shop.alerts()) == ({}, {"failed split"})
+
+
 def test_a_step_that_overlap_has_skipped_stays_a_problem():
     shop = Shop(overlap=Overlap.FORBID)
     flows = [shop.do(CallHook("default/split")) for _ in range(3)]
