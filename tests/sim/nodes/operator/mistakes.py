@@ -6,7 +6,8 @@ Each gets the site, and whether it is calm: no fault happens beside the mistake,
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from urllib.parse import urlsplit
 
@@ -58,27 +59,55 @@ def mix_up_names_of_voters(site: Site, _: bool) -> None:
         site.rename(host, name)
 
 
-def copy_name_to_worker(site: Site, _: bool) -> None:
+def copy_name_to_worker(site: Site, is_calm: bool) -> None:
     """Restart a worker with the name of another node."""
     host, other = site.rng.sample(site.workers, 2)
     own_name, host.may_exit = host.node_name, True
-    site.rename(host, site.rng.choice((other, site.rng.choice(site.voters))).node_name)
-    site.wait(site.rng.uniform(2, 15))
-    site.rename(host, own_name)
+    owner = site.rng.choice((other, site.rng.choice(site.voters)))
+    with _mending_replacement(site, owner, is_calm):
+        site.rename(host, owner.node_name)
+        site.wait(site.rng.uniform(2, 15))
+        site.rename(host, own_name)
     host.may_exit = False
 
 
-def copy_unit_to_new_host(site: Site, _: bool) -> None:
+def copy_unit_to_new_host(site: Site, is_calm: bool) -> None:
     """Start a new voter or worker with an empty directory, but with the name of a node that runs."""
-    name = site.rng.choice([*site.voters, *site.workers]).node_name
-    host = site.rng.choice((site.new_voter, site.new_worker))(name)
-    host.may_exit = True
-    host.switch_on()
-    site.wait(site.rng.uniform(3, 15), lambda: host.retired)
-    node_id = host.node_id
-    site.stop(host)
-    if node_id is not None:
-        site.remove(host, node_id)
+    owner = site.rng.choice([*site.voters, *site.workers])
+    host = site.rng.choice((site.new_voter, site.new_worker))(owner.node_name)
+
+    def bring_back_if_advised() -> None:
+        if host.retired and isinstance(host, MemberHost) and site.needs_all_voters():
+            site.cluster.note("operator", f"brings back {host.name}")
+            host.switch_on()
+
+    with _mending_replacement(site, owner, is_calm):
+        host.may_exit = True
+        host.switch_on()
+        site.wait(site.rng.uniform(3, 15), lambda: host.retired)
+        node_id = host.node_id
+        site.stop(host)
+        if node_id is not None:
+            site.remove(host, node_id, bring_back_if_advised)
+        if not host.retired:
+            site.stop(host)
+
+
+@contextmanager
+def _mending_replacement(site: Site, owner: AnyHost, is_calm: bool) -> Iterator[None]:
+    """A worker that a fault keeps offline is replaced by a new one with its name. Then it needs an empty directory."""
+    if is_calm or isinstance(owner, MemberHost):
+        yield
+        return
+    node_id, owner.may_exit = owner.node_id, True
+    yield
+    if (row := site.state.workers.get(node_id)) is None or row.removed:
+        site.stop(owner)
+        site.require(lambda: all(map(serves, site.workers)), "that the other workers have their own names")
+        site.install(owner)
+    elif owner.retired:
+        site.fail("exits without cause", f"{owner.name} has exited, but was not replaced")
+    owner.may_exit = False
 
 
 # Data directories.
