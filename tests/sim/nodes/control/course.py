@@ -52,7 +52,7 @@ class ControlWork(Work):
                     faults.count += 1
                     self._trouble()
             self._require(lambda: not self.busy and self._all_serve(), "all nodes to serve")
-            self._send_in_order([SetPool(name, 2) for name in POOLS if not self._state.pools[name]])
+            self._send_in_order(self._openings())
             self._drain()
             for _ in range(2):
                 self._do(self._users.flow_repairs)
@@ -99,6 +99,10 @@ class ControlWork(Work):
         self.go(send())
         self._require(lambda: not commands, "answers")
 
+    def _openings(self) -> list[Command]:
+        """Return the commands that open the pools which users have closed."""
+        return [SetPool(name, 2) for name in POOLS if not self._state.pools[name]]
+
     def _drain(self) -> None:
         healthy_since_s = self.now_s
 
@@ -107,6 +111,8 @@ class ControlWork(Work):
             if not self._all_serve():
                 healthy_since_s = self.now_s
             self.watch.order.check_progress(healthy_since_s)
+            for command in [] if self.busy else self._openings():  # a write with an unknown outcome can come late
+                self.go(self._send(command, "late_openings"))
             state = self._state
             return not (self.busy or state.runs or state.flows or any(state.items.values()))
 
