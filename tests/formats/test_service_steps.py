@@ -72,7 +72,8 @@ def test_a_worker_gets_exactly_the_stated_steps_of_its_rejection(steps):
 
 
 def test_the_rejection_of_an_older_voter_gets_the_steps_of_its_words():
-    rejected = wire.unpack_from_voter(msgpack.packb(("rejected", ("removed", str(WAS_REMOVED.reason), False, 0))))
+    reason = "this worker was removed from the cluster; to join again, start it with an empty data directory"
+    rejected = wire.unpack_from_voter(msgpack.packb(("rejected", ("removed", reason, False, 0))))
     assert steps_of(rejected.reason) == (JOIN_ANEW,)
     assert steps_for_worker(WAS_REMOVED) == (JOIN_ANEW.of("worker"),)
 

@@ -43,7 +43,9 @@ _STEPS: Final = {
 WAS_REMOVED: Final = Rejected(
     codes.REMOVED,
     advised(
-        "this worker was removed from the cluster; to join again, start it with an empty data directory", _JOIN_ANEW
+        "this worker was removed from the cluster, or a new one has taken its name; "
+        "to join again, start it with an empty data directory",
+        _JOIN_ANEW,
     ),
     retry=False,
 )

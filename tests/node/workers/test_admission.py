@@ -132,6 +132,14 @@ def test_of_two_copies_that_ask_two_voters_at_once_only_one_is_welcomed(voters) 
     assert [len(a.all(Welcome) + b.all(Welcome)) for a, b in (lines[:2], lines[2:])] == [1, 1]
 
 
+def test_a_replaced_worker_hears_that_a_new_one_may_have_its_name(single) -> None:
+    single.join("w")
+    single.run(2 * LEASE_S)
+    single.join("new", info=replace(hello_of("new").info, name="w"))
+    rejected = single.answer_to(hello_of("w", 2))
+    assert (rejected.code, "a new one has taken its name" in rejected.reason) == (codes.REMOVED, True)
+
+
 def test_an_ephemeral_worker_leaves_no_row(single) -> None:
     line = single.join("w", ephemeral=True)
     single.verdict(line, StopSession("w.01", 1))
