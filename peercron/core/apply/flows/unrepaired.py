@@ -100,7 +100,7 @@ def _uid_of(run_id: str) -> str:
 
 
 def _row(state: ClusterState, work: str) -> UnrepairedFlow | None:
-    return state.unrepaired_flows.get(work.partition("/")[0], {}).get(work)
+    return state.unrepaired_flows.get(_uid_of(work), {}).get(work)
 
 
 def _new_row(state: ClusterState, job: Job, flow: Flow, steps: Iterable[Step]) -> UnrepairedFlow | None:
@@ -170,12 +170,12 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
     is_known = row.is_wrong and bool(undone.failed or undone.unfinished)  # a stopped repair leaves the failure standing
     is_new = (undone.is_wrong or undone.is_stopped) if row.is_requested else bool(undone.failed)
     before = row.failed
-    not_run = {run_id.partition("/")[0] for run_id in undone.unfinished}
+    not_run = {_uid_of(run_id) for run_id in undone.unfinished}
     row = replace(
         row,
         flow_id=flow.id,
         packed=pack_flow(flow, steps),
-        failed=(*undone.failed, *[run_id for run_id in row.failed if run_id.partition("/")[0] in not_run]),
+        failed=(*undone.failed, *[run_id for run_id in row.failed if _uid_of(run_id) in not_run]),
         unfinished=undone.unfinished,
         is_wrong=undone.is_wrong or row.is_wrong,
         is_cancelled=undone.is_cancelled,
@@ -185,8 +185,8 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
         _keep_limits(state, job.uid)
     else:
         release(state, work)
-    needless = {step.run_id.partition("/")[0] for step in steps.values() if step.needless}
-    over = [run_id for run_id in before if run_id.partition("/")[0] in needless]
+    needless = {_uid_of(step.run_id) for step in steps.values() if step.needless}
+    over = [run_id for run_id in before if _uid_of(run_id) in needless]
     close_failures(state, over, coded("over_not_needed"), is_well=False)
 
 
@@ -267,7 +267,7 @@ def _store(state: ClusterState, work: str, row: UnrepairedFlow) -> None:
 
 def release(state: ClusterState, work: str) -> None:
     """Forget unrepaired work and its runs, if it has a row."""
-    uid, row = work.partition("/")[0], _row(state, work)
+    uid, row = _uid_of(work), _row(state, work)
     if row is None:
         return
     del state.unrepaired_flows[uid][work]
@@ -294,7 +294,7 @@ def release_job(state: ClusterState, job_uid: str) -> None:
 
 def _drop_runs(state: ClusterState, run_ids: Iterable[str]) -> None:
     for run_id in run_ids:
-        uid = run_id.partition("/")[0]
+        uid = _uid_of(run_id)
         packed = state.unrepaired_runs[uid].pop(run_id)
         if not state.unrepaired_runs[uid]:
             del state.unrepaired_runs[uid]
