@@ -15,20 +15,18 @@ from weakref import WeakKeyDictionary
 
 from aiohttp import web
 
-from peercron.core.access import ALL_RIGHTS, Rights, rights_from
-from peercron.core.cluster_state import ClusterState
-from peercron.core.model.task_kinds import HttpTask
+from peercron.core.access import ALL_RIGHTS, rights_from
 from peercron.core.model.tokens import KnownTokens, Scope, Token
 from peercron.core.placement.shard_actions import holder_of
 from peercron.core.queries.expiring_tokens import expires_soon
-from peercron.core.struct_rows import as_struct
+from peercron.daemon.http.callers import Caller, check_not_removed, running_attempt
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.group_rights import group_rights
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.reverse_proxies import PROXY_USER, ProxyUser
 from peercron.daemon.http.rights import CALLER, GET_A_TOKEN, REQUIRED_SCOPE, set_rights, visible_namespaces
 from peercron.daemon.http.route_access import check_access
-from peercron.daemon.http.worker_runs import ENDPOINT, WORKER_RUN, WorkerRun, check_route, worker_run
+from peercron.daemon.http.worker_runs import ENDPOINT, WORKER_RUN, WorkerRun, check_route
 from peercron.daemon.requests.token_sync import TokenSync as TokenSync
 from peercron.errors import NoLeader, OutcomeUnknown, Refused
 from peercron.formats.api import snapshots
@@ -45,9 +43,6 @@ from peercron.node.port import NodePort
 from peercron.system.net.local_users import Sender, sender_of
 from peercron.views.json_rows import instant
 
-#: Rights of the PEERCRON_TOKEN of a running attempt. With this token the attempt can also save its checkpoint, and
-#: acquire locks that end with the attempt.
-RUN_RIGHTS: Final = rights_from([Scope.DATA])
 #: A node that asks another one for a confined user sends that user's namespaces in this header, separated by commas.
 #: The root credential is then signed together with them, so a node that ignores the header refuses the request.
 NAMESPACES_HEADER: Final = "Peercron-Namespaces"
@@ -59,24 +54,6 @@ _SENDERS: Final[WeakKeyDictionary[asyncio.BaseProtocol, Sender]] = WeakKeyDictio
 
 
 TOKEN_SYNC: web.AppKey[TokenSync] = web.AppKey("token_sync", TokenSync)
-
-
-class AttemptEnded(Refused):
-    """The request has the credential of an attempt that has ended or was superseded."""
-
-    status = 401
-
-
-@as_struct
-class Caller:
-    """The sender of a request: a name for messages, and its rights."""
-
-    name: str
-    rights: Rights
-    #: Further limits, if the sender is a run on a worker.
-    on_worker: WorkerRun | None = None
-    #: True: the sender has the token of an HTTP job, so it may be any service that the job calls.
-    is_called_service: bool = False
 
 
 async def authorize(request: web.Request, scope: Scope) -> None:
@@ -295,7 +272,7 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
         namespaces = filter(None, request.headers[NAMESPACES_HEADER].split(","))
         return Caller("user of another node", rights_from([], [(Scope.READ, name) for name in namespaces]))
     if (attempt := _attempt_of(node, shown)) is not None:
-        return _running_attempt(node, *attempt)
+        return running_attempt(node, *attempt)
     reason = "it is mistyped or revoked, or was made for another cluster or with another secret"
     detail = f"unknown access token: {reason}; {GET_A_TOKEN}"
     raise Refused("unauthenticated", detail)
@@ -306,38 +283,6 @@ def _run_of(request: web.Request) -> str | None:
     node, shown = node_of(request), bearer_token(request)
     named = _attempt_of(node, shown) if shown else None
     return named[0] if named is not None else None
-
-
-def _running_attempt(node: NodePort, run_id: str, token: int) -> Caller:
-    """Return the `Caller` for a running attempt. Raises AttemptEnded if the attempt is no longer running.
-
-    An attempt of mode `slice` may be missing from the replicated state. In that case, only the node that runs the
-    attempt accepts its credential.
-    """
-    run = node.state.runs.get(run_id)
-    is_live = run is not None and run.live_attempt is not None and run.live_attempt.token == token
-    if not is_live and not node.runs_here(run_id, token):
-        raise AttemptEnded(
-            "stale_token", f"this attempt of run {run_id} has ended, so its credential is no longer valid"
-        )
-    _check_not_removed(node, run_id)
-    if (limits := worker_run(node.state, run_id)) is not None:
-        return Caller(f"run {run_id}", rights_from([], [(Scope.DATA, limits.namespace)]), limits)
-    return Caller(f"run {run_id}", RUN_RIGHTS, is_called_service=_may_be_http(node.state, run_id))
-
-
-def _may_be_http(state: ClusterState, run_id: str) -> bool:
-    row = state.runs.get(run_id) or state.jobs.get(run_id.partition("/")[0])
-    return row is None or row.definition is None or isinstance(row.definition.task, HttpTask)
-
-
-def _check_not_removed(node: NodePort, run_id: str) -> None:
-    """Raise AttemptEnded if the run's live attempt is on a removed worker, which may have been stolen."""
-    run = node.state.runs.get(run_id)
-    worker = node.state.workers.get(run.live_attempt.member) if run is not None and run.live_attempt else None
-    if worker is not None and worker.removed:
-        why = f"worker {worker.info.name} was removed, so the credential of run {run_id} is no longer valid"
-        raise AttemptEnded("stale_token", why)
 
 
 def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:
@@ -359,6 +304,6 @@ def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:
     if not is_signed and not (is_open and parse_run_credential(shown) == (run_id, token)):
         message = f"must be `Bearer` and the PEERCRON_TOKEN of this attempt of run {run_id}"
         raise BadRequest("header.Authorization", message, code="forbidden", status=403)
-    _check_not_removed(node, run_id)
+    check_not_removed(node, run_id)
     request[CALLER] = f"run {run_id}"
     return run_id

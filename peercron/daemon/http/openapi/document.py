@@ -12,7 +12,7 @@ from typing import Any, Final, Union, get_args, get_origin
 import msgspec
 
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
-from peercron.daemon.http.auth import RUN_RIGHTS
+from peercron.daemon.http.callers import RUN_RIGHTS
 from peercron.daemon.http.openapi import job_schemas
 from peercron.daemon.http.openapi.docstrings import field_descriptions, sentences
 from peercron.daemon.http.openapi.errors import STATUSES, ProblemDetails, refusals_of, response_of
