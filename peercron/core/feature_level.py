@@ -27,11 +27,20 @@ from peercron.core.stored_format import SINCE as SINCE
 from peercron.core.stored_format import level_of_field
 
 #: The highest level that this release supports.
-LEVEL: Final = 7
+LEVEL: Final = 8
 #: The level of a new cluster that lacks a founder, because that founder may run the previous release.
 LATE_FOUNDER_LEVEL: Final = LEVEL - 1
 #: The release that introduced each level.
-RELEASES: Final[dict[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0", 6: "0.6.0", 7: "0.7.0"}
+RELEASES: Final[dict[int, str]] = {
+    1: "0.1.0",
+    2: "0.2.0",
+    3: "0.3.0",
+    4: "0.4.0",
+    5: "0.5.0",
+    6: "0.6.0",
+    7: "0.7.0",
+    8: "0.8.0",
+}
 
 #: A function that returns the feature level that a value needs.
 LevelOf = Callable[[Any], int]

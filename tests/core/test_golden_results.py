@@ -97,7 +97,7 @@ GENERATORS_OF_7 = GENERATORS_OF_6 | {
     "watched_files.txt": ((some_command, *[some_command_with_watched_files] * 5), range(3)),
 }
 #: Feature level -> its generators.
-GENERATORS = {4: GENERATORS_OF_4, 5: GENERATORS_OF_5, 6: GENERATORS_OF_6, 7: GENERATORS_OF_7}
+GENERATORS = {4: GENERATORS_OF_4, 5: GENERATORS_OF_5, 6: GENERATORS_OF_6, 7: GENERATORS_OF_7, 8: GENERATORS_OF_7}
 #: The senders of these commands. A revision stores its author.
 SENDERS = ("", "root", "token ops", "token deploy")
 

@@ -37,7 +37,7 @@ PROMISES = {
     ),
 }
 
-LAST_RELEASE = "0.6.0"
+LAST_RELEASE = "0.7.0"
 _RECORDED = "tests/upgrade/test_recorded_commands.py"
 REPLAY = f"{_RECORDED}::test_a_release_agrees_and_no_rule_of_the_next_level_could_come_early[{LAST_RELEASE}]"
 UPGRADE = f"tests/upgrade/test_rolling_upgrade.py::test_a_release_is_upgraded_node_by_node[{LAST_RELEASE}]"

@@ -39,4 +39,5 @@ WITH_WHEEL: Final = (
     Release("0.4.0", 4, "0.4.0.dev0"),
     Release("0.5.0", 5, "0.5.0"),
     Release("0.6.0", 6, "0.6.0"),
+    Release("0.7.0", 7, "0.7.0"),
 )
