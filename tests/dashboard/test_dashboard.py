@@ -57,7 +57,7 @@ async def test_every_view_opens_and_shows_hostile_text_as_it_is(cluster, page):
         "flows": "greet",
         "edit/default%2Fgreet": "is valid",
     }
-    others |= {"cluster": "Members", "events": "greet", "settings": "Nobody gets", "access": "No token is required"}
+    others |= {"cluster": "Members", "events": "greet", "settings": "Nobody gets", "access": "No access tokens"}
     for address, text in (dict.fromkeys(with_text, HOSTILE) | others).items():
         await page.look(f"(window.old = document.querySelector('#view > *'), location.hash = '#/{address}')")
         await page.wait(f"{json.dumps(not address)} || !window.old.isConnected")

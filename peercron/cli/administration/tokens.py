@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-_SCOPES = "\n".join(f"  {scope:<6} {allowed}" for scope, allowed in SCOPE_DESCRIPTIONS.items())
+_SCOPES = "\n".join(f"  {scope:<7} {allowed}" for scope, allowed in SCOPE_DESCRIPTIONS.items())
 
 
 class _ScopeType(click.Choice):  # type: ignore[type-arg]
@@ -197,29 +197,19 @@ def list_tokens(secret_file: str | None, cluster: str) -> None:
 
 @token.command()
 @named("name")
-@click.option(
-    "--open",
-    "open_",
-    is_flag=True,
-    help="Revoke the token even if it is the last one. Without any token, everyone has full access.",
-)
 @root_options
 @common()
-def revoke(name: str, open_: bool, secret_file: str | None, cluster: str) -> None:
+def revoke(name: str, secret_file: str | None, cluster: str) -> None:
     """Revoke a token. Nodes that lag behind the leader may accept the token for a little longer."""
     from peercron.formats.api import tokens as api
+    from peercron.formats.api.endpoint import NoQuery
 
     options = _with_root_access(options_of(), secret_file, cluster)
-    advice = (
-        "first create another admin token: `peercron token create NAME --scope admin`; if this is the only token, you "
-        "can give --open instead"
-    )
-    with conflict_advice(advice):
-        answer = options.call(api.REVOKE, api.RevokeQuery(open=open_), {"name": checked_name("token", name)})
+    with conflict_advice("first create another admin token: `peercron token create NAME --scope admin`"):
+        answer = options.call(api.REVOKE, NoQuery(), {"name": checked_name("token", name)})
     if not options.for_people:
         print_record(options, answer, (), name="revoked")
-    warning = "; it was the last one: anyone who can reach a node has full access now" if answer["open"] else ""
-    print_message(options, f"token {name} revoked{warning}")
+    print_message(options, f"token {name} revoked")
 
 
 @contextmanager

@@ -22,7 +22,7 @@ from peercron.core.stored_format import since
     },
 )
 class CreateToken(Command):
-    """Create an access token. Once a token exists, clients need one to access the nodes.
+    """Create an access token. Once a token exists, a node's own user and root need a credential too.
 
     Refused (conflict) if a valid token has the same name, or if any token has the same digest. Refused (invalid) if
     neither the new token nor any valid token has scope admin, which is needed to create further tokens.
@@ -52,6 +52,5 @@ class RevokeToken(Command):
     """
 
     name: str
-    #: Must be True to revoke the last remaining token. Without tokens, every client that can reach a node may do
-    #: everything.
+    #: Must be True to revoke the last remaining token. Only the logs of 0.7.0 and older have False.
     open: bool = False

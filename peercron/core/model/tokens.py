@@ -85,7 +85,7 @@ class KnownTokens:
 
     #: SHA-256 hash of the token's secret -> token.
     tokens: Mapping[bytes, Token]
-    #: False: the cluster has no tokens, so every client has all scopes.
+    #: False: the cluster has no tokens, so a node's own user and root need none on its host.
     required: bool
 
 

@@ -232,11 +232,7 @@ def _locks(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
     )
     expired = statistics.events["client", "lost"]
     yield counter("peercron_client_sessions_lost", "Client sessions that expired without being closed.", expired)
-    yield gauge(
-        "peercron_access_tokens",
-        "Access tokens. If there are none, anyone who can reach a node can use its API.",
-        len(state.tokens),
-    )
+    yield gauge("peercron_access_tokens", "Access tokens.", len(state.tokens))
     yield gauge("peercron_keys", "Keys in the shared state.", state.key_count)
     yield counters(
         "peercron_events",

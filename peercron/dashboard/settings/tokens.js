@@ -57,7 +57,7 @@ export function tokensView() {
       const isOpen = all && !tokens.length;
       // The first token is made on the command line: it locks out everybody who lacks it.
       const text = [
-        "Anyone who reaches a node can run commands on all nodes. Create the first token with ",
+        "Only a node's own user and root have access, from its host. Create the first token with ",
         h("code", {}, "peercron token create NAME --scope admin"),
         ".",
       ];
@@ -70,7 +70,7 @@ export function tokensView() {
         all &&
           card(
             { title: "Access tokens", end },
-            tokens.length ? list : empty({ icon: "warn", title: "No token is required", text }),
+            tokens.length ? list : empty({ title: "No access tokens", text }),
           ),
         auditCard(changes, isOpen),
       );
