@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
-from peercron.client import node_directory
+from peercron.client import node_directory, pins
 from peercron.client.default_addresses import default_addresses
+from peercron.client.imported_jobs import has_jobs
 from peercron.client.launcher.request_frames import PROTOCOL
 from peercron.client.node_directory import DEFAULT_FOLDER, DEVELOPMENT, RECORD, START_LOCK, NodeRecord
 from peercron.client.release_folders import lasting_path
@@ -31,6 +32,10 @@ from peercron.system.text.decoding import TextError, decode_text
 START_S, POLL_S = 30.0, 0.05
 #: How long a client relies on the last look at the directory. No other node can start and take the port that fast.
 KEPT_S: Final = 0.2
+_NO_CLUSTER: Final = (
+    f"this program has jobs, but names no cluster and finds no {DEFAULT_FOLDER}: start it in the application's "
+    "directory, first create a peercron.Node with the application's arguments, or name a node in PEERCRON_ADDR"
+)
 
 
 class Location(NamedTuple):
@@ -46,8 +51,6 @@ class Location(NamedTuple):
     problem: str = ""
     #: The pin of the cluster's authority, for a client whose token has none.
     pin: str = ""
-    #: True: the addresses are the default ones, so the node of another application may answer; see `program_code`.
-    is_guess: bool = False
     #: The data directory, if the node at the first address serves requests on its socket there.
     socket_folder: Path | None = None
 
@@ -107,14 +110,23 @@ class Application:
         is_starting = (is_starting or self.is_attached) and not self.has_failed
         if record is not None and is_own and any(not _is_on_loopback(url) for url in record.urls[1:]):
             return _location(record)  # other hosts can answer meanwhile
-        may_guess = self._peers or self._is_switched_off or not (record or self.is_attached)
-        guesses = (default_addresses() if self._urls is None else self._urls) if may_guess else ()
-        urls = tuple(url for url in guesses if not _is_reserved(url))
+        may_ask_others = self._peers or self._is_switched_off or not (record or self.is_attached)
+        urls = self._other_urls() if may_ask_others else ()
         advice = "start the application, or name another cluster in PEERCRON_ADDR"
         if is_starting or self.is_attached:
             advice = "it has not started yet; the application's log says why"
         problem = f"the node of the application in {self.folder} does not run: {advice}"
-        return Location(urls, is_starting=is_starting, problem=problem, is_guess=not self._peers)
+        return Location(urls, is_starting=is_starting, problem=problem)
+
+    def _other_urls(self) -> tuple[str, ...]:
+        """Return the addresses to ask while the data directory leads to no node."""
+        if not self._peers:
+            if (given := given_location()) is not None:
+                return given.addresses
+            if has_jobs():
+                return ()
+        urls = default_addresses() if self._urls is None else self._urls
+        return tuple(url for url in urls if not _is_reserved(url))
 
 
 class ApplicationUrls(list[str]):
@@ -169,9 +181,23 @@ def find_application() -> Application | None:
 
 
 def locate() -> Location:
-    """Return where a program finds its cluster if it was given no address, not even in the environment."""
-    application = find_application()
-    return application.locate() if application is not None else Location(default_addresses(), is_guess=True)
+    """Return where a program finds its cluster if it was given no address, not even in the environment.
+
+    Raises ConfigError if only a guess is left, and the program has jobs.
+    """
+    if (application := find_application()) is not None:
+        return application.locate()
+    if has_jobs():
+        raise ConfigError([Problem("data_dir", _NO_CLUSTER)])
+    return Location(default_addresses())
+
+
+def given_location() -> Location | None:
+    """Return the cluster that the environment names, if it does. Raises ConfigError if the token does not fit."""
+    if not (addresses := addresses_of_environment()):
+        return None
+    pin = pins.pin_in(token_of_environment())
+    return Location(pins.given_urls(addresses.split(","), pin, os.environ.get("PEERCRON_CACERT")))
 
 
 def addresses_of_environment() -> str:

@@ -98,8 +98,6 @@ class Connection:
     to_error: Callable[[int, bytes, str, str], PeercronError] = error_of
     #: Keeps connections open for further requests. None: each request has its own.
     links: KeptLinks | None = None
-    #: Further headers of each request.
-    headers: Mapping[str, str] = field(default_factory=dict)
     #: Called with the headers of each response of a node.
     on_response: Callable[[http.client.HTTPMessage], object] | None = None
     #: The socket of the node at the first address. That node gets a request over HTTP only if its socket declines it.
@@ -328,7 +326,6 @@ class Connection:
             "User-Agent": f"peercron/{__version__}",
             **content_headers,
             **authorization(token),
-            **self.headers,
             **request.headers,
         }
         headers |= path_header(address, request.path) | implied_header(request.path)

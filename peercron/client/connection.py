@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import aiohttp
 from yarl import URL
 
-from peercron.client import pins, program_code
+from peercron.client import pins
 from peercron.client.application import KEPT_S, POLL_S, START_S, Location
 from peercron.client.blocking_connection import Answer, is_base_url
 from peercron.client.errors import (
@@ -204,7 +204,7 @@ class AsyncConnection:
     async def _find_application(self) -> bool:
         """Update the addresses and the root credential. Returns whether this had to wait for a node that was starting.
 
-        Raises Unreachable if the application has no node.
+        Raises Unreachable if the application has no node, and ConfigError if a program with jobs names no cluster.
         """
         now_s = asyncio.get_running_loop().time
         if self._locate is None or now_s() < self._located_until_s:
@@ -220,8 +220,6 @@ class AsyncConnection:
             self.addresses, self._first = found, 0
         if self._is_root:
             self._headers = authorization(location.credential)
-        self._headers.pop(program_code.HEADER, None)
-        self._headers |= program_code.guess_headers() if location.is_guess else {}
         self._ca_file = self._ca_file or location.ca_file or None
         self._located_until_s = now_s() + KEPT_S
         return has_waited
@@ -233,8 +231,8 @@ class AsyncConnection:
             try:
                 if await self._find_application():
                     retries.extend()
-            except Unreachable as error:
-                if not self.waits_for_cluster:
+            except (Unreachable, ConfigError) as error:
+                if isinstance(error, ConfigError) or not self.waits_for_cluster:
                     raise rule.unknown or error from None
                 await asyncio.sleep(PAUSE_S)
             else:

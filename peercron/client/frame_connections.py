@@ -13,7 +13,6 @@ import aiohttp
 import msgspec
 from yarl import URL
 
-from peercron.client import program_code
 from peercron.client.errors import TIMED_OUT, no_response_error, reason_of
 from peercron.client.request_encoding import Request, encode_body
 from peercron.errors import PeercronError, Unreachable
@@ -306,8 +305,7 @@ def _can_be_framed(request: Request) -> bool:
 def _frame_of(id_: int, request: Request) -> RequestFrame:
     content, headers = encode_body(request.body)
     headers.update(request.headers)
-    for name in ("Authorization", program_code.HEADER):  # the request that opened the connection had them
-        headers.pop(name, None)
+    headers.pop("Authorization", None)  # the request that opened the connection had it
     if request.on_accepted is not None:
         headers.update(PREFER_ACCEPTED)
     return RequestFrame(id_, request.method, _target(request), headers, content or b"")

@@ -16,10 +16,10 @@ from peercron.client.application import POLL_S, START_S, Location, credential_in
 from peercron.client.blocking_connection import Answer, Connection
 from peercron.client.host_socket import HostSocket
 from peercron.client.idempotency import RepeatRule
+from peercron.client.imported_jobs import note_jobs
 from peercron.client.kept_links import OWN_LINKS
 from peercron.client.launcher.node_enabled import VARIABLE, is_test_run
 from peercron.client.launcher.node_for_calls import start_if_down
-from peercron.client.program_code import guess_headers
 from peercron.client.request_encoding import Request
 from peercron.clock import SystemClock
 from peercron.core.names import DEFAULT_NAMESPACE
@@ -102,16 +102,15 @@ def ask_own_namespace() -> str:
 def _send_when_started(
     send: Callable[[Connection], Answer], path: str, timeout_s: float, *, starts_node: bool = False
 ) -> Any:
-    given, clock = application.addresses_of_environment(), SystemClock()
+    note_jobs()  # also a scheduler of APScheduler has jobs, and a program that has unpickled a `Call`
+    given, clock = application.given_location(), SystemClock()
     if not given and path.startswith(_OF_CALLS) and not _is_chosen() and is_test_run():
         raise ConfigError([Problem("enqueue", _IN_TEST)])
     if (kept := None if given else _kept_connection(timeout_s)) is None and starts_node:
         start_if_down()
     began_s = ready_s = clock.monotonic()
     while True:
-        location = (
-            _given_location(given) if given else Location(tuple(kept.addresses)) if kept else application.locate()
-        )
+        location = given or (Location(tuple(kept.addresses)) if kept else application.locate())
         if location.is_starting and clock.monotonic() < began_s + START_S:
             ready_s = clock.monotonic()
         else:
@@ -148,11 +147,6 @@ def _is_chosen() -> bool:
     return has_node or own.start_node is not None or (has_peers and not own.may_start_for_calls)
 
 
-def _given_location(addresses: str) -> Location:
-    pin = pins.pin_in(application.token_of_environment())
-    return Location(pins.given_urls(addresses.split(","), pin, os.environ.get("PEERCRON_CACERT")))
-
-
 def connect(location: Location, timeout_s: float) -> Connection:
     """Return a connection to this location. Raises Unreachable if it has no address."""
     if not location.addresses:
@@ -162,8 +156,7 @@ def connect(location: Location, timeout_s: float) -> Connection:
     # Another host may have died without closing its connections. A write would then have an unknown outcome.
     links = OWN_LINKS if urls[0].startswith("http://127.0.0.1:") and len(urls) == 1 else None
     ca_file = os.environ.get("PEERCRON_CACERT") or location.ca_file or None
-    headers = guess_headers() if location.is_guess else {}
-    connection = Connection(urls, timeout_s, token, ca_file, links=links, headers=headers)
+    connection = Connection(urls, timeout_s, token, ca_file, links=links)
     if location.socket_folder is not None and not any(map(os.environ.get, _TOKENS)):
         _keep(connection, location.socket_folder, location.pin)
     return connection

@@ -33,16 +33,6 @@ def lasting_path(given: str | os.PathLike[str], *, of_program: bool = False) -> 
     return path
 
 
-def in_active_release(given: str) -> str:
-    """Return the real path, but /srv/shop/current/jobs.py for that file in any release, such as releases/7."""
-    path = release = os.path.realpath(given)
-    while (parent := os.path.dirname(release)) != release:
-        if (base := _base_of(release)) is not None:
-            return os.path.join(base, LINK) + path.removeprefix(release)
-        release = parent
-    return path
-
-
 def _base_of(folder: str) -> str | None:
     """Return the directory with the link if the folder is a release: the active one, or another in `releases`."""
     parent = os.path.dirname(folder)

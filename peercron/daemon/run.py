@@ -47,7 +47,6 @@ from peercron.errors import (
     Refused,
     TooOld,
 )
-from peercron.execution.attached.own_code import OwnCode
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.guardian_client.restart import GuardianNotStarted
@@ -108,7 +107,6 @@ class Host(NamedTuple):
     attached: AttachedProcesses
     #: Runs from the start of the node until it begins to stop.
     serve: Callable[[RunningNode], Coroutine[Any, Any, None]]
-    code: OwnCode
 
 
 class _Process(NamedTuple):
@@ -262,7 +260,7 @@ async def _start(
     with gc_paused():
         node = Node(settings, dependencies)
     api = NodeApi(node)
-    services = Services(api, SystemClock(), certificates, host.code if host else None)
+    services = Services(api, SystemClock(), certificates)
     try:
         await services.start(is_lazy=host is not None and is_lone(settings))
         await _start_node(node)

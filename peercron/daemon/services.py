@@ -23,7 +23,6 @@ from peercron.core.model.task_kinds import HttpTask
 from peercron.daemon.background.local_tasks import LocalTasks
 from peercron.daemon.http.port import HttpPort
 from peercron.errors import Refused
-from peercron.execution.attached.own_code import OwnCode
 from peercron.node.history.forks import forks
 from peercron.node.port import NodePort
 from peercron.system.late_imports import NotLoaded, load
@@ -50,10 +49,8 @@ MAILED_MS: Final = 10_000
 class Services:
     """The services of one node. Create this object in a running event loop."""
 
-    def __init__(
-        self, node: NodePort, clock: Clock, certificates: NodeCertificates | None, own_code: OwnCode | None = None
-    ) -> None:
-        self._node, self._clock, self._certificates, self._own_code = node, clock, certificates, own_code
+    def __init__(self, node: NodePort, clock: Clock, certificates: NodeCertificates | None) -> None:
+        self._node, self._clock, self._certificates = node, clock, certificates
         self.port = HttpPort(node.settings, certificates, lambda: self._try(self._start_server))
         #: The code of each handler -> the name of its route. It is filled when the server starts.
         self.route_names: dict[CodeType, str] = {}
@@ -152,7 +149,7 @@ class Services:
 
             senders = await self._start_senders()
             self.route_names |= route_names()
-            self._server = await serve(self._node, senders, self._clock, self._certificates, self._own_code, self.port)
+            self._server = await serve(self._node, senders, self._clock, self._certificates, self.port)
 
 
 def _sends(definition: Definition) -> bool:

@@ -12,7 +12,6 @@ from types import ModuleType
 from typing import Any
 
 from peercron.client.launcher.node_process import interpreter
-from peercron.client.program_code import program_code
 from peercron.clock import SystemClock
 from peercron.execution.attached.declarations import Declaration, InProcessJob
 from peercron.jobs import class_loader, registry
@@ -135,7 +134,6 @@ class JobModules:
             jobs=jobs,
             loaded_s=max((kind._defined_s for kind in kinds), default=self._created_s),  # noqa: SLF001
             changed_s=SystemClock().monotonic() - (SystemClock().wall_ms() / 1_000 - _last_change()),
-            code=program_code([*self._names, *(module.__name__ for module in loaded.values())]),
         )
 
     def describe(self, name: str, keys: Sequence[str], *, has_parameters: bool = False) -> dict[str, Any]:

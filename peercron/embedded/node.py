@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 from peercron.client import own_cluster
 from peercron.client.application import Application, ApplicationUrls, set_application
+from peercron.client.imported_jobs import note_jobs
 from peercron.client.launcher.node_enabled import VARIABLE, log_once, why_not_attached
 from peercron.client.launcher.node_process import NodeStarter
 from peercron.client.launcher.node_spec import NodeSpec, node_spec, variable_of
 from peercron.client.launcher.server_processes import as_user_of_workers
 from peercron.client.node_directory import DEFAULT_FOLDER, read_record
-from peercron.client.program_code import program_code
 from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
 from peercron.core import rules
@@ -106,6 +106,8 @@ class Node:
                 [Problem("options", f"must be a list of words, like ['--log-level', 'info']; got {options!r}")]
             )
         self._modules, self._in_process = _modules_of(jobs), in_process
+        if self._modules:
+            note_jobs()
         self._shutdown_s = _shutdown_seconds(shutdown_timeout)
         self._reason = why_not_attached(enabled)
         self.enabled: bool = self._reason is None
@@ -257,9 +259,7 @@ class Node:
             await self._client.close()
 
     def _spec(self) -> NodeSpec:
-        spec = node_spec(self._peers, self._options, leaves=self._leaves, is_worker=self._is_worker)
-        spec["code"] = program_code(self._modules)
-        return spec
+        return node_spec(self._peers, self._options, leaves=self._leaves, is_worker=self._is_worker)
 
     def _on_node(self, address: str, urls: list[str]) -> None:
         self._address = address or None

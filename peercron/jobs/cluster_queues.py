@@ -17,7 +17,6 @@ from peercron.client import application, own_cluster
 from peercron.client.errors import more_informative
 from peercron.client.idempotency import Progress, RepeatRule
 from peercron.client.launcher.node_for_calls import start_if_down
-from peercron.client.program_code import note_jobs_in
 from peercron.client.request_encoding import Request, format_duration, name_path
 from peercron.clock import Clock, SystemClock
 from peercron.core.names import DEFAULT_NAMESPACE, Implied, short_name
@@ -26,7 +25,6 @@ from peercron.formats.api.caller_headers import MINIMAL
 from peercron.jobs.hooks import headers_json
 from peercron.jobs.interfaces import PENDING, Options, Put
 from peercron.jobs.name_clashes import Consumer, check_callee, target_of
-from peercron.jobs.registry import home_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
@@ -120,7 +118,6 @@ class ClusterQueues:
 
     def _check(self, callee: type[Job]) -> str:
         """Return the name that a call of this function carries. Raises ConfigError if the function has a rival."""
-        note_jobs_in(home_of(callee))
         try:
             known = check_callee(callee, self._consumer)
         except Refused as refused:  # the token may only put items

@@ -8,6 +8,7 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
+from peercron.client.imported_jobs import note_jobs
 from peercron.clock import SystemClock
 from peercron.jobs.cancellation_checks import ContextUse, context_use
 from peercron.jobs.context import PlainRunContext, RunContext
@@ -62,6 +63,8 @@ class Job:
     def __init_subclass__(cls, **keys: Any) -> None:
         super().__init_subclass__(**keys)
         cls._defined_s = SystemClock().monotonic()
+        if not vars(cls).get("abstract"):
+            note_jobs()
 
     if TYPE_CHECKING:
         #: A class may have `async def run(self, ctx: RunContext)` or `def run(self, ctx: PlainRunContext)`.

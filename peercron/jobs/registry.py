@@ -19,7 +19,6 @@ from pathlib import Path
 from types import FrameType
 from typing import Final
 
-from peercron.client.program_code import note_jobs_in
 from peercron.jobs.job_class import Job, name_of
 
 #: The names of the main module. The second is its name in a process that `multiprocessing` has spawned.
@@ -60,8 +59,6 @@ def register(kind: type[Job], caller: FrameType | None = None) -> None:
             origin.module = name if frame is caller else origin.module
         frame = frame.f_back
     origin.has_replaced = origin.alias in _table(origin.module)
-    if origin.module not in MAIN_NAMES:  # a script's own functions count once it calls them
-        note_jobs_in(origin.module)
     setattr(kind, "_job_origin", origin)  # noqa: B010 - not for users
     for module in {origin.module, *origin.importers}:
         _table(module)[origin.alias] = kind

@@ -13,7 +13,7 @@ from aiohttp.test_utils import TestServer
 
 import peercron
 from benchmarks.support.cluster import free_peers
-from peercron.client import application, own_cluster
+from peercron.client import application, imported_jobs, own_cluster
 from peercron.client.application import Application
 from peercron.client.node_directory import START_LOCK, NodeRecord, reserve_port, try_lock, write_record
 from peercron.clock import SystemClock
@@ -34,6 +34,11 @@ def publish(tmp_path, monkeypatch):
         os.close(descriptor)
 
 
+@pytest.fixture
+def without_jobs(monkeypatch):
+    monkeypatch.setattr(imported_jobs, "_has_jobs", False)
+
+
 def test_a_recorded_port_is_used_only_while_its_node_runs(tmp_path) -> None:
     shop = Application(tmp_path, urls=["http://127.0.0.1:1002"])
     held = write_record(tmp_path, RECORD, serves=True)
@@ -43,13 +48,16 @@ def test_a_recorded_port_is_used_only_while_its_node_runs(tmp_path) -> None:
     assert f"the node of the application in {tmp_path} does not run" in shop.locate().problem
 
 
+@pytest.mark.usefixtures("without_jobs")
 def test_an_application_that_never_ran_avoids_the_node_of_another(tmp_path) -> None:
     port = int(free_peers(1)[0].rpartition(":")[2])
     staging = Application(tmp_path, urls=[f"http://127.0.0.1:{port}"])
-    assert staging.locate().addresses, "a node that runs on its own serves anybody"
+    assert staging.locate().addresses, "a program without jobs asks a node that runs on its own"
     with reserve_port(port, "127.0.0.1"):
         assert staging.locate().addresses == ()
         assert reserve_port(port, "localhost") is None
+    imported_jobs.note_jobs()
+    assert staging.locate().addresses == ()
 
 
 def test_other_hosts_answer_while_the_own_node_restarts(tmp_path) -> None:
@@ -68,6 +76,7 @@ def test_a_management_command_finds_the_directory_and_gets_the_root_credential(p
     assert is_root_credential(location.credential, b"0123456789abcdef", "shop", SystemClock().wall_ms())
 
 
+@pytest.mark.usefixtures("without_jobs")
 def test_a_command_reads_the_sockets_of_the_host_only_if_it_must_guess(publish, tmp_path, monkeypatch) -> None:
     """The time for that grows with the connections of the host, and each request would pay it."""
     looks = []

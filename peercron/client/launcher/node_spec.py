@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
 
-from peercron.client.program_code import ProgramCode
 from peercron.clock import SystemClock
 from peercron.system.config.fields import CONFIG_VARIABLE, FIELDS
 from peercron.system.host import installation
@@ -76,8 +75,6 @@ class NodeSpec(TypedDict):
     options: list[str]
     #: True: the node plans no slot and takes no run; see `node_for_calls`.
     only_stores: NotRequired[bool]
-    #: The code of the process that asks. The node needs it before a process has attached.
-    code: NotRequired[ProgramCode]
 
 
 def setting_variables() -> list[str]:

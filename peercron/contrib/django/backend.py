@@ -16,6 +16,7 @@ from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
+from peercron.client.imported_jobs import note_jobs
 from peercron.contrib.django.framework import BaseTaskBackend, InvalidTask, exceptions, normalize_json, signals
 from peercron.contrib.django.moved_tasks import namesakes
 from peercron.contrib.django.task_results import Payload, find_task, new_result, result_of_call
@@ -47,6 +48,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc] # Django has no type hints
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
+        note_jobs()  # Django makes the backend for the first task
         if unknown := sorted(set(self.options) - OPTIONS):
             advice = "OPTIONS takes keys of a job, such as concurrency, timeout and keep_result"
             raise ImproperlyConfigured(f"TASKS[{alias!r}]: unknown option {unknown[0]!r}; {advice}")

@@ -15,7 +15,6 @@ from peercron.daemon.http.commit import check_idempotency_headers
 from peercron.daemon.http.connection_limits import CONNECTIONS, Connections, connections_max, watch_connection
 from peercron.daemon.http.definition_access import without_foreign_jobs
 from peercron.daemon.http.errors import SERVER_LOG, BadRequest, handle_errors
-from peercron.daemon.http.foreign_scripts import OWN_CODE, check_script
 from peercron.daemon.http.group_rights import GROUP_RIGHTS, GroupRights
 from peercron.daemon.http.interfaces import (
     BACKGROUND,
@@ -48,7 +47,6 @@ from peercron.daemon.http.subrequests import InnerRequest, check_inner_request
 from peercron.daemon.http.worker_runs import ENDPOINT
 from peercron.daemon.overview.reused_results import ReusedResults
 from peercron.errors import Refused
-from peercron.execution.attached.own_code import OwnCode
 from peercron.node.lock_waiters import LockWaiters
 from peercron.node.port import NodePort
 from peercron.node.queue_waiters import WaitersByQueue
@@ -78,7 +76,6 @@ def make_app(
     background: BackgroundTasks,
     clock: Clock | None = None,
     certificates: NodeCertificates | None = None,
-    own_code: OwnCode | None = None,
 ) -> web.Application:
     """Return the application for a node. This starts no server."""
     app = web.Application(
@@ -88,7 +85,6 @@ def make_app(
     app[NODE] = node
     app[CLOCK] = clock or SystemClock()
     app[CERTIFICATES] = certificates
-    app[OWN_CODE] = own_code
     app[OUTPUT_COPIES] = background.output_copies
     app[PEERS] = background.session
     app[BACKGROUND] = background
@@ -133,7 +129,6 @@ def _checked(route: Route) -> Handler:
         request[ENDPOINT] = route.endpoint
         if route.endpoint.scope is not None:
             await authorize(request, route.endpoint.scope)
-            check_script(request)
             if needs_check_of_id(request):
                 await authorize_id(request, await fresh_state(request))
         for name in request.query:
@@ -203,7 +198,6 @@ async def serve(
     background: BackgroundTasks,
     clock: Clock | None = None,
     certificates: NodeCertificates | None = None,
-    own_code: OwnCode | None = None,
     port: HttpPort | None = None,
 ) -> Server:
     """Start the server on `settings.http`, without TLS if there are no certificates.
@@ -216,7 +210,7 @@ async def serve(
     >>> server = await serve(node, background)    # doctest: +SKIP
     >>> await server.close()                      # doctest: +SKIP
     """
-    runner = web.AppRunner(make_app(node, background, clock, certificates, own_code), shutdown_timeout=SHUTDOWN_S)
+    runner = web.AppRunner(make_app(node, background, clock, certificates), shutdown_timeout=SHUTDOWN_S)
     await runner.setup()
     if port is not None:
         return Server(runner, port)

@@ -28,7 +28,6 @@ from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward
 from peercron.embedded.host_node.other_members import Claims, OtherMembers, has_ended, is_in_use, old_members
 from peercron.embedded.peers import HTTP_OFFSET, url_scheme
 from peercron.errors import ConfigError
-from peercron.execution.attached.own_code import OwnCode
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.system.background_tasks import start_task
 from peercron.system.config.settings import Settings, load
@@ -87,7 +86,6 @@ class HostNode:
             self._attached.close()
         self._connections = Connections(spec, received, self._attached)
         follow_environment(self._attached)
-        self._code = OwnCode(folder, spec.get("code"), self._attached)
         self._claims, self._ports = Claims(), placement.Ports()
         self._others = OtherMembers(lambda line: log.warning("other_member", extra={"line": line}))
         #: The addresses of `peers` that belong to this host, and the node's own directory.
@@ -112,7 +110,7 @@ class HostNode:
             settings = preparing.result()
             from peercron.daemon.run import Host, run_until_stopped
 
-            host = Host(self._attached, self._serve, self._code)
+            host = Host(self._attached, self._serve)
             return await run_until_stopped(settings, self._received, signals, host)
         finally:
             preparing.cancel()

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, NotRequired, TypedDict
-
-from peercron.client.program_code import ProgramCode
+from typing import Final, TypedDict
 
 #: Servers and service managers give each process of one deployment another value of these variables.
 _OF_ONE_PROCESS: Final = frozenset(
@@ -50,8 +48,6 @@ class Declaration(TypedDict):
     loaded_s: float
     #: When the file of one of its modules was last changed, on the same clock.
     changed_s: float
-    #: Where its packages are. A process of release 0.6.0 does not say.
-    code: NotRequired[ProgramCode]
 
 
 def is_outdated(old: Declaration, newest: Declaration) -> bool:
