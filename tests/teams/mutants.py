@@ -35,7 +35,7 @@ SEARCHED = ("core/access.py", "daemon/http/**/*.py", "daemon/overview/*.py", "vi
 SEARCHED += ("core/queries/**/*.py", "core/apply/triggers/*.py", "core/apply/job_file_uploads.py")
 SEARCHED += ("alerts/*.py", "daemon/background/alert_sender.py")
 #: Modules in which each `yield` and each `raise` is a rule.
-RULES = re.compile(r"\w*access\.py|rights\.py|worker_runs\.py")
+RULES = re.compile(r"\w*access\.py|rights\.py|caller_limits\.py")
 
 
 def _whole_state(request):

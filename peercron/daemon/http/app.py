@@ -11,6 +11,7 @@ from aiohttp import web
 from peercron.clock import Clock, SystemClock
 from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.http.auth import TOKEN_SYNC, TokenSync, authorize
+from peercron.daemon.http.caller_limits import ENDPOINT
 from peercron.daemon.http.commit import check_idempotency_headers
 from peercron.daemon.http.connection_limits import CONNECTIONS, Connections, connections_max, watch_connection
 from peercron.daemon.http.definition_access import without_foreign_jobs
@@ -44,7 +45,6 @@ from peercron.daemon.http.routes.monitoring.metrics import METRICS_REGISTRY, Met
 from peercron.daemon.http.routes.openapi import OPENAPI, OpenApiContent
 from peercron.daemon.http.shared_limits import USAGES
 from peercron.daemon.http.subrequests import InnerRequest, check_inner_request
-from peercron.daemon.http.worker_runs import ENDPOINT
 from peercron.daemon.overview.reused_results import ReusedResults
 from peercron.errors import Refused
 from peercron.node.lock_waiters import LockWaiters

@@ -19,6 +19,7 @@ from peercron.core.access import ALL_RIGHTS, rights_from
 from peercron.core.model.tokens import KnownTokens, Scope, Token
 from peercron.core.placement.shard_actions import holder_of
 from peercron.core.queries.expiring_tokens import expires_soon
+from peercron.daemon.http.caller_limits import CALLER_LIMITS, CallerLimits, check_route
 from peercron.daemon.http.callers import Caller, check_not_removed, running_attempt
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.group_rights import group_rights
@@ -26,10 +27,8 @@ from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.reverse_proxies import PROXY_USER, ProxyUser
 from peercron.daemon.http.rights import CALLER, GET_A_TOKEN, REQUIRED_SCOPE, set_rights, visible_namespaces
 from peercron.daemon.http.route_access import check_access
-from peercron.daemon.http.worker_runs import ENDPOINT, WORKER_RUN, WorkerRun, check_route
 from peercron.daemon.requests.token_sync import TokenSync as TokenSync
 from peercron.errors import NoLeader, OutcomeUnknown, Refused
-from peercron.formats.api import snapshots
 from peercron.formats.api.credentials import (
     attempt_of_credential,
     digest_of,
@@ -147,12 +146,9 @@ def authorize_again(request: web.Request) -> None:
         return
     request[CALLER] = caller.name
     set_rights(request, caller.rights)
-    if caller.is_called_service and request.get(ENDPOINT) is snapshots.SAVE:
-        why = "the token of an HTTP job saves no snapshot, which needs an access token with scope read"
-        raise Refused("forbidden", f"permission denied: {why}; {GET_A_TOKEN}")
-    if caller.on_worker is not None:
-        request[WORKER_RUN] = caller.on_worker
-        check_route(request, caller.on_worker)
+    if caller.limits is not None:
+        request[CALLER_LIMITS] = caller.limits
+        check_route(request, caller.limits)
     elif scope not in caller.rights.everywhere:
         check_access(request, scope)
 
@@ -264,7 +260,7 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
             return Caller(f"user {token.user}", group_rights(request).rights(token.scopes, token.user_groups))
         if token.namespace:
             rights = rights_from([], [(Scope.DATA, token.namespace), (Scope.JOBS, token.namespace)])
-            return Caller(f"token {token.name}", rights, WorkerRun(token.namespace, (), token.group))
+            return Caller(f"token {token.name}", rights, CallerLimits(token.namespace, (), token.group))
         return Caller(f"token {token.name}", rights_from(token.scopes, token.confined))
     if is_root(request):
         return Caller("root", ALL_RIGHTS)

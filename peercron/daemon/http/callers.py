@@ -5,11 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from peercron.core.access import Rights, rights_from
-from peercron.core.cluster_state import ClusterState
-from peercron.core.model.task_kinds import HttpTask
 from peercron.core.model.tokens import Scope
 from peercron.core.struct_rows import as_struct
-from peercron.daemon.http.worker_runs import WorkerRun, worker_run
+from peercron.daemon.http.caller_limits import CallerLimits, worker_run
 from peercron.errors import Refused
 from peercron.node.port import NodePort
 
@@ -31,9 +29,7 @@ class Caller:
     name: str
     rights: Rights
     #: Further limits, if the sender is a run on a worker.
-    on_worker: WorkerRun | None = None
-    #: True: the sender has the token of an HTTP job, so it may be any service that the job calls.
-    is_called_service: bool = False
+    limits: CallerLimits | None = None
 
 
 def running_attempt(node: NodePort, run_id: str, token: int) -> Caller:
@@ -51,12 +47,7 @@ def running_attempt(node: NodePort, run_id: str, token: int) -> Caller:
     check_not_removed(node, run_id)
     if (limits := worker_run(node.state, run_id)) is not None:
         return Caller(f"run {run_id}", rights_from([], [(Scope.DATA, limits.namespace)]), limits)
-    return Caller(f"run {run_id}", RUN_RIGHTS, is_called_service=_may_be_http(node.state, run_id))
-
-
-def _may_be_http(state: ClusterState, run_id: str) -> bool:
-    row = state.runs.get(run_id) or state.jobs.get(run_id.partition("/")[0])
-    return row is None or row.definition is None or isinstance(row.definition.task, HttpTask)
+    return Caller(f"run {run_id}", RUN_RIGHTS)
 
 
 def check_not_removed(node: NodePort, run_id: str) -> None:

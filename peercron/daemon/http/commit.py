@@ -14,12 +14,12 @@ from peercron.core.model.idempotency import Once
 from peercron.core.queries.leftovers import purged_index
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.daemon.http.auth import caller_of
+from peercron.daemon.http.caller_limits import CALLER_LIMITS
 from peercron.daemon.http.definition_access import JobEdit, authorize_edit
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.rights import REQUIRED_SCOPE, namespace_in_path
 from peercron.daemon.http.route_access import is_of_team, label_of_namespaces
-from peercron.daemon.http.worker_runs import WORKER_RUN
 from peercron.daemon.requests.idempotency import (
     IDEMPOTENCY_KEY_MAX,
     digest_of_request,
@@ -102,7 +102,7 @@ async def stored_key(request: web.Request) -> str | None:
     key = idempotency_key(request.headers)
     if key is None or not (label := _team_of(request)):
         return key
-    if (WORKER_RUN in request or REQUIRED_SCOPE not in request) and await _answer_under(request, key) is not None:
+    if (CALLER_LIMITS in request or REQUIRED_SCOPE not in request) and await _answer_under(request, key) is not None:
         return key  # the first try came before the namespace had its row
     index = purged_index(node_of(request).state, label)  # an earlier team of this name may have used the key
     own = f"{key}@{label}" + f"/{index}" * bool(index)

@@ -10,12 +10,12 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.leases import LeaseKind
 from peercron.core.reasons import coded, words
+from peercron.daemon.http.caller_limits import CALLER_LIMITS, beyond_limits
 from peercron.daemon.http.commit import earlier_result
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import path_key
 from peercron.daemon.http.rights import REQUIRED_SCOPE, rights_of
 from peercron.daemon.http.route_access import is_of_team, label_of_namespaces
-from peercron.daemon.http.worker_runs import WORKER_RUN, beyond_limits
 from peercron.errors import Refused
 from peercron.node.commit import TIMEOUT_S
 
@@ -40,13 +40,13 @@ async def check_client_session(request: web.Request, client: int) -> None:
     if is_of_team(request):
         if not is_own_session(request, client):
             await _refuse_unless_retried(request, client, "client_session_ended")
-    elif WORKER_RUN in request and client in state.leases and not is_own_session(request, client):
-        raise beyond_limits(request[WORKER_RUN], "open a client session with this credential")
+    elif CALLER_LIMITS in request and client in state.leases and not is_own_session(request, client):
+        raise beyond_limits(request[CALLER_LIMITS], "open a client session with this credential")
 
 
 def is_own_session(request: web.Request, client: int) -> bool:
     """Return whether this is an open session that a confined sender may use. A run cannot use that of a scheduler."""
-    state, sender = node_of(request).state, request.get(WORKER_RUN)
+    state, sender = node_of(request).state, request.get(CALLER_LIMITS)
     if (lease := state.leases.get(client)) is None or lease.kind is not LeaseKind.CLIENT:
         return False
     namespace = state.schedulers.get(client, lease.namespace) if sender is None or sender.group else lease.namespace

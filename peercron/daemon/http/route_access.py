@@ -15,9 +15,9 @@ from peercron.core.queries.flows.jobs_of_flow import steps_behind
 from peercron.core.queries.leftovers import is_of_purged_team
 from peercron.core.queries.namespaces import namespace_of_resource, namespace_of_uid, namespaces_of_flow, teams_of_group
 from peercron.core.reasons import coded, words
+from peercron.daemon.http.caller_limits import CALLER_LIMITS, ENDPOINT
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.rights import REQUIRED_SCOPE, lacks, namespace_in_path, require, rights_of
-from peercron.daemon.http.worker_runs import ENDPOINT, WORKER_RUN
 from peercron.errors import Refused, RunNotFound
 from peercron.formats.api import backfills, client_sessions
 from peercron.formats.api.endpoint import Access
@@ -77,7 +77,7 @@ def check_group(request: web.Request, state: ClusterState, group: str) -> None:
 def needs_check_of_id(request: web.Request) -> bool:
     """Return whether the sender's access still depends on the namespace of the run, flow or backfill in the path."""
     has_id = request[ENDPOINT].access is Access.ID and request[ENDPOINT] not in OF_SESSIONS
-    return has_id and WORKER_RUN not in request and not rights_of(request).has(request[REQUIRED_SCOPE])
+    return has_id and CALLER_LIMITS not in request and not rights_of(request).has(request[REQUIRED_SCOPE])
 
 
 async def authorize_id(request: web.Request, state: ClusterState) -> None:
@@ -109,7 +109,7 @@ def _check_id(request: web.Request, scope: Scope) -> None:
 
 def is_of_team(request: web.Request) -> bool:
     """Return whether the sender is confined. A run or an application counts only in a namespace that has a row."""
-    if (sender := request.get(WORKER_RUN)) is not None:
+    if (sender := request.get(CALLER_LIMITS)) is not None:
         return sender.namespace in node_of(request).state.namespaces
     return REQUIRED_SCOPE in request and not rights_of(request).has(request[REQUIRED_SCOPE])
 

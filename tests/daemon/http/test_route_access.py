@@ -54,14 +54,6 @@ async def run_on_member(site, by, key, table):
     return with_credential(site, signed)
 
 
-async def test_the_token_of_an_http_job_saves_no_snapshot_and_keeps_its_other_rights(site, by):
-    service = await run_on_member(site, by, "call", {"http": {"url": "http://127.0.0.1:1/"}})
-    command = await run_on_member(site, by, "backup", {"shell": "true"})
-    assert [(await service(f"{method} /v1/snapshot")).status for method in ("GET", "HEAD")] == [403, 403]
-    assert (await service("GET /v1/jobs")).status == (await service("PUT /v1/state/other/k", "1")).status == 200
-    assert (await command("GET /v1/snapshot")).status == 200
-
-
 async def test_a_teams_run_on_a_member_has_only_its_namespace(site, by):
     run = await run_on_member(site, by, "shop/load", {"shell": "true"})
     routes = ("PUT /v1/state/shop/k", "PUT /v1/state/bi/k", "GET /v1/jobs", "GET /v1/snapshot")

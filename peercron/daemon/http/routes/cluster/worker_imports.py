@@ -12,12 +12,12 @@ from peercron.core.access import beyond_application, is_pool_of_application
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.names import short_name
+from peercron.daemon.http.caller_limits import CALLER_LIMITS, CallerLimits
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.request_parameters import fresh_state, own_key
 from peercron.daemon.http.short_names import own_job, own_spec
-from peercron.daemon.http.worker_runs import WORKER_RUN, WorkerRun
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.execution.attached.part_limits import default_per_node
 from peercron.formats.api import workers as api
@@ -42,7 +42,7 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     The module's jobs also move from a group that has no worker online, and no token with this namespace.
     A job may declare a pool that is named after the namespace.
     """
-    sender: WorkerRun | None = request.get(WORKER_RUN)
+    sender: CallerLimits | None = request.get(CALLER_LIMITS)
     if sender is None or not sender.group:
         advice = "peercron token create NAME --scope worker --group GROUP --namespace default"
         raise Refused("invalid", f"this request needs a worker token with a namespace; create one: {advice}")

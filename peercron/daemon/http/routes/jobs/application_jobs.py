@@ -10,13 +10,13 @@ from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.reasons import coded, words
+from peercron.daemon.http.caller_limits import CALLER_LIMITS
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.lease_access import check_client_session, is_own_session
 from peercron.daemon.http.request_parameters import fresh_state, own_key
 from peercron.daemon.http.rights import own_namespace, require, rights_of
 from peercron.daemon.http.route_access import is_of_team
 from peercron.daemon.http.shared_requests import HttpRequest
-from peercron.daemon.http.worker_runs import WORKER_RUN
 from peercron.daemon.requests import schedulers
 from peercron.errors import Refused
 from peercron.formats.api import application_jobs as api
@@ -53,7 +53,7 @@ async def declare_application_job(request: web.Request, body: api.DeclareBody) -
     """Create or change a job that an application times and runs itself."""
     require(request, Scope.JOBS, own_key(request, body.job).partition("/")[0])
     await check_client_session(request, body.scheduler)
-    if WORKER_RUN in request and body.replaces_owner not in ("", OLD_ADAPTER):
+    if CALLER_LIMITS in request and body.replaces_owner not in ("", OLD_ADAPTER):
         raise Refused("forbidden", f"permission denied: a worker token can replace only jobs of {OLD_ADAPTER}")
     return await schedulers.declare_job(HttpRequest(request), body)
 

@@ -87,7 +87,7 @@ OF_APPLICATION: Final[Endpoints] = frozenset(
 
 
 @as_struct
-class WorkerRun:
+class CallerLimits:
     """A run on a worker, or the application of a worker, that sends a request."""
 
     namespace: str
@@ -98,11 +98,11 @@ class WorkerRun:
 
 
 #: Set if the request has the credential of a run on a worker.
-WORKER_RUN: web.RequestKey[WorkerRun] = web.RequestKey("worker_run", WorkerRun)
+CALLER_LIMITS: web.RequestKey[CallerLimits] = web.RequestKey("caller_limits", CallerLimits)
 ENDPOINT: web.RequestKey[Endpoint[Any, Any]] = web.RequestKey("endpoint", Endpoint)
 
 
-def worker_run(state: ClusterState, run_id: str) -> WorkerRun | None:
+def worker_run(state: ClusterState, run_id: str) -> CallerLimits | None:
     """Return the limits of a run with a live attempt, or None if it runs on a member and belongs to no team.
 
     The run's definition does not tell: a retry keeps it, but goes to the nodes that the job names now. The state may
@@ -113,10 +113,10 @@ def worker_run(state: ClusterState, run_id: str) -> WorkerRun | None:
     is_on_member = run is None or run.live_attempt is None or run.live_attempt.member in state.members
     if is_on_member and namespace not in state.namespaces:
         return None
-    return WorkerRun(namespace, (run_id, run.parent) if run is not None and run.parent else (run_id,))
+    return CallerLimits(namespace, (run_id, run.parent) if run is not None and run.parent else (run_id,))
 
 
-def check_route(request: web.Request, sender: WorkerRun) -> None:
+def check_route(request: web.Request, sender: CallerLimits) -> None:
     """Raise Refused unless the request stays within the sender's run and namespace."""
     endpoint, path = request.get(ENDPOINT), request.match_info
     if endpoint in CHECKED_LATER or (endpoint in OF_RUN and path["id"] in sender.run_ids):
@@ -131,7 +131,7 @@ def check_route(request: web.Request, sender: WorkerRun) -> None:
         )
 
 
-def beyond_limits(sender: WorkerRun, advice: str) -> Refused:
+def beyond_limits(sender: CallerLimits, advice: str) -> Refused:
     who = (
         "this worker token can use only its application's jobs"
         if sender.group
