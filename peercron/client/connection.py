@@ -8,6 +8,7 @@ import ssl
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -39,7 +40,6 @@ from peercron.core.service_steps import advised
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 from peercron.formats.api.caller_headers import OWN_HEADER
 from peercron.formats.api.frames import PATH as FRAMES_PATH
-from peercron.system.net.node_urls import addresses_to_try, is_possible_proxy
 from peercron.system.net.tls.pinned_authority import fetch_async
 from peercron.system.net.tls.verification import verifying_context
 from peercron.system.redaction.credentials import shown_address, without_passwords
@@ -93,8 +93,7 @@ class AsyncConnection:
         #: The result of the last search is valid until this time of the event loop.
         self._located_until_s = 0.0
         self._pin = self._pin_of_token = pins.pin_in(token)
-        to_url = pins.given_url if finder is None else pins.found_url
-        addresses = addresses_to_try(addresses, uses_tls=bool(self._pin or ca_file))
+        to_url = partial(pins.given_url, ca_file=ca_file) if finder is None else pins.found_url
         self.addresses: tuple[str, ...] = tuple(_base_url(to_url(each, self._pin), each) for each in addresses)
         if not self.addresses:
             raise ConfigError([Problem("addresses", "at least one address is required, like http://host:8400")])
@@ -338,8 +337,6 @@ class AsyncConnection:
         """Make later requests start at the node after `address`. By default, skip the node that is now tried first."""
         place = self.addresses.index(address) if address in self.addresses else self._first
         self._first = (place + 1) % len(self.addresses)
-        if is_possible_proxy(self.addresses[self._first], self.addresses):  # it comes first only once it has answered
-            self._first = 0
 
     async def close(self) -> None:
         """Close the connections. Later requests fail."""

@@ -6,9 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from peercron.client.errors import more_informative
-from peercron.core.service_steps import advised
 from peercron.errors import PeercronError, Unreachable
-from peercron.system.net.node_urls import is_possible_proxy
 
 #: Pause between two rounds over all addresses.
 PAUSE_S: Final = 0.1
@@ -37,8 +35,6 @@ class Failover:
         self._reserve_s = min(ANSWER_S, timeout_s / 2)
         self._alive: set[str] = set()
         self._refusing: set[str] = set()
-        #: Address -> its last error.
-        self._errors: dict[str, PeercronError] = {}
 
     @property
     def error(self) -> PeercronError:
@@ -69,23 +65,13 @@ class Failover:
 
     def record(self, address: str, error: PeercronError, took_s: float) -> None:
         """Record that the node at this address has not carried out the request."""
-        self._errors[address] = shown = error
-        if isinstance(error, Unreachable):
-            of_node = [each for node, each in self._errors.items() if is_possible_proxy(address, (node,))]
-            shown = Unreachable(advised(f"{of_node[0]}; {error}", of_node[0], error)) if of_node else error
-        self._error = more_informative(self.error, shown)
+        self._error = more_informative(self.error, error)
         self._alive.discard(address)
         self._refusing.discard(address)
         if not isinstance(error, Unreachable):
             self._alive.add(address)
         elif took_s < _AT_ONCE_S:
             self._refusing.add(address)
-
-    def worth_trying(self, remaining: Sequence[str], addresses: Sequence[str]) -> Sequence[str]:
-        """Return the remaining ones of all addresses. While a node answers at its own port, no proxy is looked for."""
-        if all(is_possible_proxy(each, addresses) for each in self._alive):
-            return remaining
-        return [each for each in remaining if each in self._alive or not is_possible_proxy(each, addresses)]
 
     def is_hopeless(self, addresses: Sequence[str]) -> bool:
         """Return whether all addresses refuse connections. A node that only timed out may answer in the next round."""

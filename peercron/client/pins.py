@@ -20,7 +20,7 @@ from peercron.client.errors import (
 from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import PIN_MARK, split_pin
-from peercron.system.net.node_urls import addresses_to_try
+from peercron.system.net.node_urls import node_url
 from peercron.system.net.tls.pinned_authority import authorities_in, trusting_only
 from peercron.system.redaction.credentials import has_ending, shown_address
 
@@ -53,27 +53,26 @@ def or_pin(token: str, pin: str) -> str:
     return token if not pin or split_pin(token)[1] else f"{token}{PIN_MARK}{pin}"
 
 
-def given_url(address: str, pin: str) -> str:
+def given_url(address: str, pin: str, ca_file: str | None = None) -> str:
     """Return the URL for an address that the user has given. Raises ConfigError if it has no TLS despite a pin.
 
-    >>> given_url("a:8400", ""), given_url("a:8400", "A" * 43)
-    ('http://a:8400', 'https://a:8400')
+    >>> given_url("a", ""), given_url("a:81", "A" * 43)
+    ('http://a:8400', 'https://a:81')
     """
-    if "://" not in address:
-        return f"{'https' if pin else 'http'}://{address}"
-    if pin and (problem := plain_http_problem(address)):
+    url = node_url(address, uses_tls=bool(pin or ca_file))
+    if pin and (problem := plain_http_problem(url)):
         raise ConfigError([Problem("", problem)])
-    return address
+    return url
 
 
 def given_urls(addresses: Sequence[str], pin: str, ca_file: str | None = None) -> tuple[str, ...]:
-    """Return the URLs to try for the addresses that the user has given. Raises as `given_url`."""
-    return tuple(given_url(each, pin) for each in addresses_to_try(addresses, uses_tls=bool(pin or ca_file)))
+    """Return the `given_url` of each address."""
+    return tuple(given_url(each, pin, ca_file) for each in addresses)
 
 
 def found_url(address: str, pin: str) -> str:
     """Return the URL for a default address, or for that of an application. With a pin, it always has TLS."""
-    return given_url(address.removeprefix("http://") if pin else address, pin)
+    return given_url(address.replace("http://", "https://", 1) if pin else address, pin)
 
 
 def plain_http_problem(url: str) -> str:

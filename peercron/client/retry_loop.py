@@ -52,8 +52,7 @@ class RetryLoop:
         failover, is_new_round = self.failover, not self._round
         if is_new_round:
             self._round = self._left = order
-        left = failover.worth_trying(self._left, self._round)
-        if left and (is_new_round or not failover.is_over(self._now_s())):
+        if (left := self._left) and (is_new_round or not failover.is_over(self._now_s())):
             self._left = left[1:]
             return self._begin(left, self._parts())
         all_down = failover.is_hopeless(self._round) or (failover.no_node_answered and self._rule.unknown is not None)

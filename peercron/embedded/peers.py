@@ -10,7 +10,7 @@ from peercron.client.launcher.node_spec import Peers
 from peercron.core.limits import MEMBERS_MAX
 from peercron.errors import ConfigError, Problem
 from peercron.system.net.address import is_loopback, join_address, split_address
-from peercron.system.net.node_urls import addresses_to_try
+from peercron.system.net.node_urls import node_url
 
 #: The addresses of release 0.3.0 on one host. A new node starts its search for free ports at the first.
 DEFAULT: Final = ("127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402")
@@ -80,7 +80,7 @@ def is_worker(role: str | None, peers: Peers, environ: Mapping[str, str], *, is_
 
 def worker_urls(environ: Mapping[str, str]) -> list[str]:
     given = [url for url in environ.get("PEERCRON_ADDR", "").split(",") if url.strip()]
-    return list(addresses_to_try(given, uses_tls=bool(environ.get("PEERCRON_CACERT"))))
+    return [node_url(each, uses_tls=bool(environ.get("PEERCRON_CACERT"))) for each in given]
 
 
 def url_scheme(options: Sequence[str], environ: Mapping[str, str]) -> str:

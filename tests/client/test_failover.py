@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from peercron.client.failover import Failover
-from peercron.core.service_steps import advised, change_setting, steps_of
 from peercron.errors import NoLeader, Unreachable
 
 ADDRESSES = ("a", "b", "c")
@@ -63,10 +62,3 @@ def test_after_an_error_no_node_is_asked_without_enough_time_to_answer(timeout_s
     assert str(failover.error) == "why"
     assert not failover.is_over(over_s - 0.01)
     assert failover.is_over(over_s + 0.01)
-
-
-def test_a_host_alone_keeps_the_step_of_its_node_after_the_search_for_a_proxy() -> None:
-    failover, step = Failover(0.0, 6.0), change_setting("--tls-name").of("member")
-    failover.record("https://a:8400", Unreachable(advised("another name", step)), 0.001)
-    failover.record("https://a", Unreachable("refused"), 0.001)
-    assert (str(failover.error), steps_of(failover.error)) == ("another name; refused", (step,))

@@ -95,13 +95,13 @@ def pin_for_secret(options: Options, secret: bytes, cluster: str) -> str:
     """
     from peercron.client.blocking_connection import is_base_url
     from peercron.client.pins import plain_http_problem
-    from peercron.system.net.node_urls import addresses_to_try
+    from peercron.system.net.node_urls import node_url
 
     tokenless = replace(options, token="none")  # noqa: S106 - the user's own token may be lost or damaged
-    addresses = addresses_to_try(options.given_addresses, uses_tls=True) or tuple(
+    addresses = [each.strip() for each in options.given_addresses] or [
         url.removeprefix("http://") for url in tokenless.addresses
-    )
-    if any(plain_http_problem(each) or not is_base_url(_https(each)) for each in addresses):
+    ]
+    if any(plain_http_problem(each) or not is_base_url(node_url(each, uses_tls=True)) for each in addresses):
         return ""
     answers = []
     pin = next(iter(_derived(secret, cluster)))
@@ -119,18 +119,15 @@ def pin_for_secret(options: Options, secret: bytes, cluster: str) -> str:
     return "" if answers else pin
 
 
-def _https(address: str) -> str:
-    return address if "://" in address else f"https://{address}"
-
-
 def _named_pins(address: str, timeout_s: float) -> frozenset[str] | None:
     """Return the pins that a server names, unverified. Empty: it is no node with `--tls auto`. None: no answer."""
     from peercron.client.pins import is_without_tls
     from peercron.clock import SystemClock
+    from peercron.system.net.node_urls import node_url
     from peercron.system.net.tls.pinned_authority import authorities_in, fetch
     from peercron.system.net.tls.verification import verifying_context
 
-    clock, url = SystemClock(), _https(address)
+    clock, url = SystemClock(), node_url(address, uses_tls=True)
     until_s = clock.monotonic() + timeout_s
     try:
         if not (named := frozenset(authorities_in(fetch(url, lambda: until_s - clock.monotonic())))):

@@ -71,9 +71,7 @@ def _variable(spec: Field, text: str, *, is_insecure: bool) -> str:
         hosts = [value] if isinstance(value, str) else value
         return ",".join(_with_port(each, HTTP_PORT - HTTP_PORT_OFFSET) for each in hosts)
     if spec.key == "addr":
-        scheme = "http" if is_insecure else "https"
-        urls = (node_url(each, uses_tls=not is_insecure) for each in value)
-        return ",".join(each if "://" in each else f"{scheme}://{each}" for each in urls)
+        return ",".join(node_url(each, uses_tls=not is_insecure) for each in value)
     return text.strip()
 
 

@@ -28,7 +28,7 @@ from peercron.system.config.settings import (
 from peercron.system.host.private_files import cannot_read
 from peercron.system.net.address import is_loopback
 from peercron.system.net.forward_proxy import ForwardProxy
-from peercron.system.net.node_urls import addresses_to_try, is_host_alone
+from peercron.system.net.node_urls import is_host_alone, node_url
 from peercron.system.redaction.credentials import has_ending
 from peercron.system.text.decoding import TextError, decode_text
 
@@ -178,17 +178,16 @@ def _addresses(read: ValueReader, settings: WorkerSettings) -> tuple[str, ...]:
     needs_tls = not read.get("insecure") and any(
         is_host_alone(each) and not is_loopback(each.strip("[]")) for each in texts
     )
-    completed = addresses_to_try(texts, uses_tls=scheme == "https" or needs_tls or bool(read.get("cacert")))
-    every = [(each if "://" in each else f"{scheme}://{each}").rstrip("/") for each in completed]
-    urls = tuple(dict.fromkeys(every[: len(texts)]))
+    uses_tls = scheme == "https" or bool(read.get("cacert"))
+    completed = (node_url(each, uses_tls=uses_tls or (needs_tls and is_host_alone(each))) for each in texts)
+    urls = tuple(dict.fromkeys(url.rstrip("/") for url in completed))
     if not urls and not read.problems_with("addr"):
         read.wrong("addr", "required: the HTTP addresses of the voters, like https://a:8400,https://b:8400")
     if len(urls) > MEMBERS_MAX:
         read.wrong("addr", f"must list at most {MEMBERS_MAX} addresses, not {len(urls)}")
     for problem in dict.fromkeys(filter(None, (url_problem(url, insecure=read.get("insecure")) for url in urls))):
         read.wrong("addr", problem)
-    proxies = [url for url in every[len(texts) :] if not url_problem(url, insecure=read.get("insecure"))]
-    return tuple(dict.fromkeys((*urls, *proxies)))
+    return urls
 
 
 def _cacert(read: ValueReader) -> Path | None:
