@@ -14,8 +14,8 @@ scrape_configs:
     metrics_path: /metrics
     static_configs:
       - targets: [a.example:8400, b.example:8400, c.example:8400]
-    # If the cluster has access tokens, put the output of `peercron token create prometheus --scope read` into this file:
-    # authorization: {credentials_file: /etc/prometheus/peercron-token}
+    # Put the output of `peercron token create prometheus --scope metrics` into this file:
+    authorization: {credentials_file: /etc/prometheus/peercron-token}
     # If the nodes use TLS. With --tls auto, `peercron authority > /etc/prometheus/peercron-ca.pem` writes the file, and
     # each target must be a node's host in --peers, or a name from --tls-name. Write it again when the secret changes.
     # scheme: https

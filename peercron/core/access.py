@@ -50,7 +50,7 @@ class Rights:
         """Return the scopes as users write them.
 
         >>> rights_from([Scope.READ], [(Scope.JOBS, "shop")]).texts()
-        ['read', 'jobs@shop', 'run@shop']
+        ['metrics', 'read', 'jobs@shop', 'run@shop']
         """
         by_namespace = sorted(self.confined, key=lambda pair: pair[::-1])
         return [*sorted(map(str, self.everywhere)), *(scope_text(*pair) for pair in by_namespace)]

@@ -117,7 +117,7 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.secrets import Ciphertext
 from peercron.core.model.slice_mode import SliceEntry, is_leaderless
 from peercron.core.model.task_kinds import ClassTask
-from peercron.core.model.tokens import Scope
+from peercron.core.model.tokens import NAMESPACE_SCOPES, Scope
 from peercron.core.model.triggers import (
     AtTrigger,
     ConditionTrigger,
@@ -528,7 +528,7 @@ def _access(dice: Random, state: ClusterState) -> Command:
     name = dice.choice(("ci", "ops", "ops", "no good"))
     if dice.random() < 0.4:
         return RevokeToken(name, dice.random() < 0.5)
-    scopes = tuple(dice.sample(tuple(scope for scope in Scope if scope is not Scope.WORKER), dice.randrange(4)))
+    scopes = tuple(dice.sample((*NAMESPACE_SCOPES, Scope.ADMIN), dice.randrange(4)))
     command = CreateToken(name, dice.randbytes(dice.choice((32, 32, 32, 31))), scopes, dice.choice((0, 5_000, -1)))
     of_teams = (
         SetNamespace("other", workers=(name,), allow=(("devs", scopes),) if scopes else None),

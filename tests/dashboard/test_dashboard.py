@@ -118,7 +118,7 @@ async def test_a_token_is_asked_for_and_decides_which_buttons_there_are(cluster,
     await confirm(page, "Create")
     await page.says(DIALOG, "Copy the token eye")
     eye = {"Authorization": f"Bearer {await page.text(f'{DIALOG} code')}"}
-    assert node.request("GET", "/v1/status", headers=eye)[1]["scopes"] == ["read"]
+    assert node.request("GET", "/v1/status", headers=eye)[1]["scopes"] == ["metrics", "read"]
     assert await page.look("[document.cookie, localStorage.length]") == ["", 0]
 
 

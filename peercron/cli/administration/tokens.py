@@ -76,7 +76,7 @@ def token() -> None:
 
 @token.command(
     epilog=f"""\b
-Scopes (all but `worker` include `read`, and `jobs` also includes `run`):
+Scopes (`data`, `run` and `jobs` include `read`, and `jobs` also includes `run`):
 {_SCOPES}
 The first four can end in @NAMESPACE, and then hold only there.
 

@@ -77,7 +77,9 @@ def explain(name: str, at: GivenTime | None) -> None:
     "or else three."
 )
 @click.argument("file", type=PATH, required=False)
-@click.option("--cluster", is_flag=True, help="Simulate the jobs of the cluster, from a copy of its state.")
+@click.option(
+    "--cluster", is_flag=True, help="Simulate the jobs of the cluster, from a snapshot. Needs the scope admin."
+)
 @click.option(
     "--days", type=click.FloatRange(0, 366, min_open=True), default=2.0, help="How many days to simulate.  [default: 2]"
 )

@@ -106,7 +106,7 @@ def _flaw(command: CreateToken) -> str:
     if len(command.digest) != DIGEST_BYTES:
         return coded("token_digest", DIGEST_BYTES)
     if not command.scopes and not command.confined and not command.user:
-        return coded("token_scopes", ", ".join([scope for scope in Scope if scope is not Scope.WORKER]))
+        return coded("token_scopes", "read, data, run, jobs, admin")  # stored, so the same at each level
     if Scope.WORKER in command.scopes and (set(command.scopes) != {Scope.WORKER} or command.confined):
         return coded("worker_scope_alone")
     if (Scope.WORKER in command.scopes) != bool(command.group):

@@ -16,7 +16,7 @@ DIGEST_BYTES: Final = 32
 FIRST_TOKEN: Final = "first"
 
 
-@values_since(worker=4)
+@values_since(worker=4, metrics=8)
 class Scope(StrEnum):
     """A set of permissions."""
 
@@ -26,18 +26,20 @@ class Scope(StrEnum):
     JOBS = "jobs"
     ADMIN = "admin"
     WORKER = "worker"
+    METRICS = "metrics"
 
 
 #: Scope -> what a token with this scope may do, for help texts.
 SCOPE_DESCRIPTIONS: Final[dict[Scope, str]] = {
-    Scope.READ: "read everything, and save snapshots",
+    Scope.READ: "read jobs, runs, output, data and metrics, but not the values of a job's `env`",
     Scope.DATA: "use the shared state, locks, queues and client sessions, and emit events",
     Scope.RUN: "run, cancel, retry, backfill, fail back, pause, resume and silence existing jobs",
     Scope.JOBS: "define calendars, pools and jobs, which can run any command on the nodes",
-    Scope.ADMIN: "do everything, including managing members and tokens, restoring snapshots and pausing the cluster",
+    Scope.ADMIN: "do everything, including members, tokens, snapshots and the pause of the cluster",
     Scope.WORKER: "add workers to one group; with a namespace, also act as the application there",
+    Scope.METRICS: "get /metrics, and nothing else",
 }
-#: Scope -> the scopes that it includes. All but `worker` include `read`, because clients read what they change.
+#: Scope -> the scopes that it includes. Clients read what they change. `allowed` adds `metrics` to `read`.
 INCLUDED_SCOPES: Final[dict[Scope, frozenset[Scope]]] = {
     Scope.READ: frozenset({Scope.READ}),
     Scope.DATA: frozenset({Scope.READ, Scope.DATA}),
@@ -45,6 +47,7 @@ INCLUDED_SCOPES: Final[dict[Scope, frozenset[Scope]]] = {
     Scope.JOBS: frozenset({Scope.READ, Scope.RUN, Scope.JOBS}),
     Scope.ADMIN: frozenset(Scope) - {Scope.WORKER},
     Scope.WORKER: frozenset({Scope.WORKER}),
+    Scope.METRICS: frozenset({Scope.METRICS}),
 }
 #: The scopes that can be given in one namespace, as in jobs@shop.
 NAMESPACE_SCOPES: Final = (Scope.READ, Scope.DATA, Scope.RUN, Scope.JOBS)
@@ -90,12 +93,15 @@ class KnownTokens:
 
 
 def allowed(scopes: Iterable[Scope]) -> frozenset[Scope]:
-    """Return the given scopes together with the scopes that they include.
+    """Return the given scopes of the whole cluster together with the scopes that they include.
+
+    Only here `read` includes `metrics`, because the metrics are about all namespaces.
 
     >>> sorted(map(str, allowed([Scope.DATA, Scope.RUN])))
-    ['data', 'read', 'run']
+    ['data', 'metrics', 'read', 'run']
     """
-    return frozenset().union(*map(INCLUDED_SCOPES.__getitem__, scopes))
+    included = frozenset[Scope]().union(*map(INCLUDED_SCOPES.__getitem__, scopes))
+    return included | {Scope.METRICS} if Scope.READ in included else included
 
 
 def scope_text(scope: Scope, namespace: str = "") -> str:

@@ -18,7 +18,8 @@ import { auditCard, auditCommand, loadAuditLog } from "./audit_log.js";
 import { settings, smallButton } from "./frame.js";
 
 const SCOPES = {
-  read: "read everything",
+  metrics: "get /metrics alone, for Prometheus",
+  read: "read jobs, runs, output and data",
   run: "run, cancel, pause and silence jobs",
   data: "use locks, queues and state",
   jobs: "define jobs, which can run any command",

@@ -171,7 +171,7 @@ METRICS: Final = Endpoint[NoQuery, NotJson](
     "readMetrics",
     "GET",
     "/metrics",
-    Scope.READ,
+    Scope.METRICS,
     Access.CLUSTER,
     responses={200: Content(kinds={PLAIN: TEXT, "application/openmetrics-text": TEXT})},
 )

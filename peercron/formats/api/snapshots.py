@@ -151,7 +151,7 @@ SAVE: Final = Endpoint[NoQuery, NotJson](
     "saveSnapshot",
     "GET",
     "/v1/snapshot",
-    Scope.READ,
+    Scope.ADMIN,
     Access.CLUSTER,
     reads=Reads.ONCE,
     responses={200: _FILE},

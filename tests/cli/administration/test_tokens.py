@@ -117,7 +117,7 @@ def test_a_missing_scope_is_named(shell: Shell, ops: str) -> None:
     mine = shell.ok("token", "create", "mine", "--scope", "run", "--token-file", ops).strip()
     result = shell("pause", PEERCRON_TOKEN=mine)
     assert result.exit_code == 1
-    assert "this request needs scope admin; token mine has read, run" in result.stderr
+    assert "this request needs scope admin; token mine has metrics, read, run" in result.stderr
 
 
 def test_the_last_admin_token_is_revoked_only_after_all_others(shell: Shell, ops: str) -> None:

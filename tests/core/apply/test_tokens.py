@@ -42,15 +42,24 @@ def test_a_token_has_a_name_scopes_and_a_lifetime() -> None:
     assert state.tokens[OPS.digest].alive(NOW + TOKEN_MS_MAX)
 
 
+def test_the_scope_metrics_waits_until_all_members_know_it() -> None:
+    state, scraper = guarded(), replace(CI, scopes=(Scope.METRICS,))
+    state.level = 7
+    assert refused(state, scraper) is Refusal.UNSUPPORTED
+    state.level = 8
+    done(state, scraper)
+    assert allowed(state.tokens[CI.digest].scopes) == {Scope.METRICS}
+
+
 def test_a_scope_includes_smaller_ones() -> None:
     assert allowed((Scope.ADMIN,)) == set(Scope) - {Scope.WORKER}
     assert allowed((Scope.WORKER,)) == {Scope.WORKER}
-    assert allowed((Scope.JOBS,)) == {Scope.READ, Scope.RUN, Scope.JOBS}
-    assert allowed((Scope.DATA, Scope.RUN)) == {Scope.READ, Scope.DATA, Scope.RUN}
+    assert allowed((Scope.JOBS,)) == {Scope.METRICS, Scope.READ, Scope.RUN, Scope.JOBS}
+    assert allowed((Scope.DATA, Scope.RUN)) == {Scope.METRICS, Scope.READ, Scope.DATA, Scope.RUN}
     assert allowed(()) == frozenset()
     assert all(
         scope in INCLUDED_SCOPES[scope] and Scope.READ in INCLUDED_SCOPES[scope] and SCOPE_DESCRIPTIONS[scope]
-        for scope in set(Scope) - {Scope.WORKER}
+        for scope in set(Scope) - {Scope.WORKER, Scope.METRICS}
     )
 
 

@@ -42,8 +42,9 @@ ROUTES_BY_SCOPE = {
         | POST /v1/runs/{id}:defaults
         | GET / | GET /ui/{file} | GET /ui/{folder}/{file} | GET /v1/workers:connect | GET /v1/authority
     """,
+    "metrics": "GET /metrics",
     "read": """
-        GET /metrics | GET /v1/calendars | GET /v1/calendars/{name} | GET /v1/clients | GET /v1/digest | GET /v1/doctor
+        GET /v1/calendars | GET /v1/calendars/{name} | GET /v1/clients | GET /v1/digest | GET /v1/doctor
         | GET /v1/cluster/rewind | GET /v1/namespaces | GET /v1/namespaces/{namespace}
         | GET /v1/events | GET /v1/export | GET /v1/fence/{name} | GET /v1/health | GET /v1/jobs | GET /v1/jobs/{name}
         | GET /v1/jobs/{name}/explain | GET /v1/jobs/{name}/ledger | GET /v1/jobs/{name}/next | GET /v1/jobs/{name}/runs
@@ -64,7 +65,7 @@ ROUTES_BY_SCOPE = {
         | GET /v1/application-jobs | GET /v1/secrets
         | GET /v1/jobs/{name}/durations
         | GET /v1/jobs/{name}/revisions | GET /v1/jobs/{name}/revisions/{number} | GET /v1/jobs/{name}/diff
-        | GET /v1/backups | GET /v1/history/audit | GET /v1/snapshot | GET /v1/tokens | POST /v1/plan
+        | GET /v1/backups | GET /v1/history/audit | GET /v1/tokens | POST /v1/plan
         | POST /v1/tokens:personal
     """,
     "data": """
@@ -104,7 +105,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/members/{name}:hand-over | GET /v1/backups/{name} | POST /v1/outputs:check | POST /v1/outputs:keep
         | POST /v1/members/{name}:confirm-down | DELETE /v1/workers/{name} | POST /v1/workers:remove-offline
         | POST /v1/workers/{name}:drain | POST /v1/workers/{name}:undrain | POST /v1/workers/{name}:confirm-down
-        | POST /v1/snapshot:preview
+        | POST /v1/snapshot:preview | GET /v1/snapshot
         | POST /v1/leader:transfer | PUT /v1/snapshot | POST /v1/cluster:pause | PUT /v1/outputs/{name}
         | POST /v1/cluster:rewind | POST /v1/cluster:resume | POST /v1/tokens | DELETE /v1/tokens/{name}
         | GET /v1/relay | POST /v1/relay | PUT /v1/namespaces/{namespace} | DELETE /v1/namespaces/{namespace}
@@ -161,6 +162,14 @@ async def test_a_scope_gives_access_to_its_routes_only(site: Site, scope: Scope)
             assert answer.status not in (401, 403), (route, answer.text)
 
 
+async def test_only_a_reader_of_the_whole_cluster_also_gets_the_metrics(site: Site) -> None:
+    await create_token(site)
+    reader, of_team = await create_token(site, Scope.READ, name="reader"), fresh_token()
+    await site.node.do(CreateToken("team", digest_of(of_team), (), confined=((Scope.JOBS, "shop"),)))
+    assert (await site.get("/metrics", **with_token(reader))).status == 200
+    assert code(await site.get("/metrics", **with_token(of_team))) == (403, "forbidden")
+
+
 @pytest.mark.parametrize("credential", ["", "Bearer ", "Basic b3BzOm9wcw==", "Bearer pcr_" + "0" * 40, "Bearer \udcff"])
 async def test_without_a_valid_token_only_public_routes_work(site: Site, credential: str) -> None:
     await create_token(site)
@@ -186,7 +195,7 @@ def test_the_openapi_document_names_the_scopes() -> None:
     for key, wanted in SCOPE_BY_ROUTE.items():
         method, path = key.split()
         security = DOCUMENT["paths"][path][method.lower()].get("security", [])
-        run = [{"run": []}] if wanted in ("read", "data") else []
+        run = [{"run": []}] if wanted in ("metrics", "read", "data") else []
         if wanted:
             assert security == [{}, {"token": [wanted]}, *run], key
     assert DOCUMENT["paths"]["/v1/runs/{id}:checkpoint"]["post"]["security"] == [{"run": []}]
@@ -372,7 +381,7 @@ async def test_the_credential_of_a_run_has_scope_data(site: Site) -> None:
     for route, wanted in SCOPE_BY_ROUTE.items():
         if wanted:
             answer = await ask(site, route, **own)
-            may = wanted in ("read", "data")
+            may = wanted in ("metrics", "read", "data")
             assert (answer.status not in (401, 403)) if may else (code(answer) == (403, "forbidden")), route
     path = f"/v1/runs/{run_id.replace('/', '%2F')}:checkpoint"
     assert (await site.ask("POST", path, {"token": token, "data": 1}, **own)).status == 200

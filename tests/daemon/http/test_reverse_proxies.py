@@ -28,6 +28,12 @@ async def with_token(site):
     return site
 
 
+async def test_a_group_can_get_the_metrics_alone(start_site):
+    site = await with_token(await start_site(**SIGN_IN | {"proxy_scopes": "scrapers=metrics"}))
+    user = {"X-User": "prometheus", "X-Groups": "scrapers"}
+    assert [(await site.get(path, headers=user)).status for path in ("/metrics", "/v1/jobs")] == [200, 403]
+
+
 async def status_of_write(site, headers):
     return (await site.ask("PUT", "/v1/state/default/k", b"1", headers=headers)).status
 
@@ -71,7 +77,11 @@ async def test_a_client_can_restore_the_encoding_of_its_path_and_nothing_else(si
 
 @pytest.mark.parametrize(
     ("groups", "scopes"),
-    [("staff", ["read"]), ("staff, dev", ["data", "read", "run"]), ("ops", ["admin", "data", "jobs", "read", "run"])],
+    [
+        ("staff", ["metrics", "read"]),
+        ("staff, dev", ["data", "metrics", "read", "run"]),
+        ("ops", ["admin", "data", "jobs", "metrics", "read", "run"]),
+    ],
 )
 async def test_a_user_has_the_scopes_of_their_groups(start_site, groups, scopes):
     site, user = await with_token(await start_site(**SIGN_IN)), {"X-User": "ada", "X-Groups": groups}
@@ -89,7 +99,7 @@ async def test_a_user_without_a_scope_is_refused_also_while_there_are_no_tokens(
 async def test_an_invented_token_gives_a_user_no_scopes_while_there_are_no_tokens(start_site):
     site, user = await start_site(**SIGN_IN), {"X-User": "ada", "X-Groups": "staff"} | BEARER
     assert await status_of_write(site, user) == 403
-    assert (await site.get("/v1/status", headers=user)).json["scopes"] == ["read"]
+    assert (await site.get("/v1/status", headers=user)).json["scopes"] == ["metrics", "read"]
     body = {"name": "ops", "scopes": ["admin"], "digest": digest_of(TOKEN).hex()}
     assert (await site.ask("POST", "/v1/tokens", body, headers=user)).status == 403
     assert (await site.ask("POST", "/v1/tokens", body, headers=user | {"X-Groups": "ops"})).status == 201

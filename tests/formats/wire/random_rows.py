@@ -482,4 +482,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     ApplyJobs((), is_file=True, linked_owners=(("ops", ("db",)),), released=(("default/mail", "db"),)),
     AdoptJobs("f1", 3, is_file=True, linked_owners=(("ops", ("db",)),), released=(("default/mail", "db"),)),
     ApplyJobs((CALL,), "import:shop", defaults_per_node=(("default/mail", 2),)),
+    CreateToken("prometheus", bytes(range(32)), (Scope.METRICS,)),
 )

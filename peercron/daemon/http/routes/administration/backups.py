@@ -118,7 +118,7 @@ async def _asking(request: web.Request, member: Member, path: str) -> AsyncItera
 
 @serves_response(api.GET_BACKUP)
 async def get_backup(request: web.Request, query: api.BackupQuery) -> web.StreamResponse:
-    """Fetch a backup as a snapshot file. The scope is `admin`, because a folder can have backups of other clusters."""
+    """Fetch a backup as a snapshot file."""
     node, name = node_of(request), request.match_info["name"]
     if not is_backup_name(name):
         raise _not_found(name, query.node or node.name)

@@ -137,4 +137,4 @@ async def test_the_last_token_can_be_revoked(site: Site) -> None:
     answer = await site.ask("DELETE", "/v1/tokens/ops", **by)
     assert (answer.status, answer.json) == (200, {"revoked": "ops", "open": True})
     assert (await site.get("/v1/tokens")).json == {"tokens": []}
-    assert [scope.value for scope in Scope] == ["read", "data", "run", "jobs", "admin", "worker"]
+    assert [scope.value for scope in Scope] == ["read", "data", "run", "jobs", "admin", "worker", "metrics"]
