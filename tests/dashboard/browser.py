@@ -271,6 +271,19 @@ async def browser(*flags: str) -> AsyncIterator[Page]:
 
 
 @asynccontextmanager
+async def other_tab(page: Page, part: str) -> AsyncIterator[Page]:
+    """Yield the tab that `page` has opened at an address that contains `part`."""
+    own = (await page.tell("Target.getTargetInfo"))["targetInfo"]["targetId"]
+    async with asyncio.timeout(WAIT_S):
+        while True:
+            targets = (await page.tell("Target.getTargets"))["targetInfos"]
+            if found := [each for each in targets if each.get("openerId") == own and part in each["url"]]:
+                break
+    async with _connected(urljoin(devtools_url(), f"/devtools/page/{found[0]['targetId']}")) as tab:
+        yield tab
+
+
+@asynccontextmanager
 async def _connected(url: str) -> AsyncIterator[Page]:
     async with aiohttp.ClientSession() as session, session.ws_connect(url, max_msg_size=0) as socket:
         page = Page(socket)

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from peercron.formats.api.credentials import digest_of, fresh_token
-from tests.dashboard.browser import browser
+from tests.dashboard.browser import browser, other_tab
 from tests.dashboard.inspection import barriers, inspect
 from tests.dashboard.recorder import recorder
 from tests.dashboard.steps import DIALOG, IN_A_BROWSER, confirm, go, load_all_views
@@ -250,11 +250,46 @@ async def test_signing_out_forgets_the_token_and_empties_every_tab(site):
         for tab in ("window", "other"):
             await page.wait(f"{tab}.document.body.innerText.includes('You have signed out')")
             assert await page.look(f"{tab}.document.body.innerHTML.includes('payroll')") is False
-            assert await page.look(f"[{tab}.sessionStorage.length, {tab}.opener]") == [0, None]
+            assert await page.look(f"{tab}.sessionStorage.length") == 0
         await inspect(page, "signed-out")
         assert await barriers(page) == []
         await page.submit("Sign in")
         await page.says(DIALOG, "requires an access token")
+
+
+async def test_a_tab_that_was_elsewhere_during_the_sign_out_comes_back_without_the_token(site):
+    async with page_at(site.url, site.admin) as page:
+        await page.tell("Runtime.evaluate", expression="void (window.other = open('./'))", userGesture=True)
+        await page.wait("other.document.body?.innerText.includes('token boss')")
+        await page.look("other.location.href = '/livez'")
+        await page.wait("other.location.pathname === '/livez'")
+        await page.tell("Page.bringToFront")
+        await page.click(".nav button", "Sign out")
+        await page.says("body", "You have signed out")
+        await page.look("other.history.back()")
+        await page.wait("other.location.pathname === '/' && other.document.title.includes('·')")
+        assert site.admin not in await page.look("JSON.stringify({ ...other.sessionStorage, ...localStorage })")
+        await page.submit("Sign in")
+        await page.says(DIALOG, "peercron token create NAME --scope admin")
+        await inspect(page, "sign-in")
+        await enter(page, site.admin)
+        await page.reload()
+        await page.says(".nav footer", "token boss")
+
+
+async def test_a_tab_on_another_member_never_gets_the_token(tmp_path):
+    with cluster_in(tmp_path, size=2) as cluster:
+        site, (_, far) = Site(cluster.nodes[0]), cluster.nodes
+        async with page_at(f"{site.url}/#/cluster?tab=details", site.admin) as page:
+            await page.click("a[target=_blank]", f"{far.host}:{far.http_port}")
+            async with other_tab(page, f":{far.http_port}/") as other:
+                await other.wait("/token boss|requires an access token/.test(document.body?.innerText)")
+                assert (site.admin in await other.look(TRACES), await other.look("opener === null")) == (False, True)
+                site.node.kill()
+                await enter(other, site.admin)
+                await other.click(".nav button", "Sign out")
+                await other.says("body", "You have signed out")
+                assert site.admin not in await other.look(TRACES)
 
 
 async def test_a_reader_without_rights_is_told_so_and_sees_nothing_of_before(site):

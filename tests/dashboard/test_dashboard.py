@@ -119,7 +119,7 @@ async def test_a_token_is_asked_for_and_decides_which_buttons_there_are(cluster,
     await page.says(DIALOG, "Copy the token eye")
     eye = {"Authorization": f"Bearer {await page.text(f'{DIALOG} code')}"}
     assert node.request("GET", "/v1/status", headers=eye)[1]["scopes"] == ["metrics", "read"]
-    assert await page.look("[document.cookie, localStorage.length]") == ["", 0]
+    assert await page.look("[document.cookie, JSON.stringify(localStorage).includes('pcr_')]") == ["", False]
 
 
 async def test_nothing_runs_or_is_deleted_by_a_stray_key(cluster, page):

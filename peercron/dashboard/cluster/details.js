@@ -75,5 +75,5 @@ function membersCard() {
 /** @param {Api.MemberView} member */
 function dashboardLink(member) {
   if (!member.http || member.name === live.status?.node) return muted(member.http ? "this page" : "–");
-  return h("a", { class: "link", href: pageOn(member), target: "_blank", rel: "opener" }, member.http);
+  return h("a", { class: "link", href: pageOn(member), target: "_blank" }, member.http);
 }

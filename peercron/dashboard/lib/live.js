@@ -1,7 +1,6 @@
 // Keeps the data of the page up to date: events say what has changed, and polling finds what no event reports.
 // A hidden page sends no requests.
 
-import { nodes } from "./access_token.js";
 import { replaceParams } from "./address.js";
 import { Problem, read } from "./api.js";
 import { EventStream } from "./event_stream.js";
@@ -146,7 +145,6 @@ class Live {
       const status = await read("/v1/status", signal);
       if (this.problem) this.#view.soon();
       [this.status, this.problem, this.answeredAt] = [status, null, now()];
-      for (const { http } of status.members) if (http) nodes.add(`${location.protocol}//${http}`);
     } catch (error) {
       this.problem = this.#problemOf(error);
       if (this.hasNoAccess) [this.status, this.data] = [null, this.view?.hasDraft?.() ? this.data : undefined];

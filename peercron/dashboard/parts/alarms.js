@@ -134,7 +134,7 @@ function otherNodes() {
   if (!others?.length) return null;
   const links = others.map((member, index) => [
     index > 0 && ", ",
-    h("a", { class: "link", href: pageOn(member), target: "_blank", rel: "opener" }, member.name),
+    h("a", { class: "link", href: pageOn(member), target: "_blank" }, member.name),
   ]);
   return [" Open this page on ", links, "."];
 }

@@ -9,7 +9,11 @@ import { button, linkButton } from "./buttons.js";
 import { openDialog } from "./dialog.js";
 import { field, input } from "./fields.js";
 import { notice } from "./layout.js";
-import { time } from "./status.js";
+import { time, withCode } from "./status.js";
+
+const HOW_TO_GET_ONE =
+  "Ask an admin for one. If the cluster has none yet, enter `peercron token create NAME --scope admin` on a member's " +
+  "host, as the user that runs the node.";
 
 let isAsking = false;
 
@@ -40,12 +44,8 @@ function typedToken(problem) {
     "form",
     { class: "stack", id: "sign-in", onsubmit },
     h("h2", {}, "This cluster requires an access token"),
-    h(
-      "p",
-      { class: "muted" },
-      token.get() ? capitalized(problem.message) : "An admin makes one with peercron token create.",
-    ),
-    field("Access token", secret, { hint: "It is kept until you close all tabs with this page." }),
+    h("p", { class: "muted" }, withCode(token.get() ? capitalized(problem.message) : HOW_TO_GET_ONE)),
+    field("Access token", secret, { hint: "It is kept until you sign out, or close all tabs with this page." }),
   );
   const dialog = openDialog(
     "Access token",

@@ -49,7 +49,7 @@ export function showSignedOut() {
   [byId("app").hidden, byId("skip").hidden, byId("signed-out").hidden] = [true, true, false];
   document.title = "Signed out · peercron";
   const again = button({ label: "Sign in", scope: "read", class: "primary", onclick: () => location.reload() });
-  const remark = "If you came through an identity provider, you are still signed in there.";
+  const remark = "If you have signed in on another member or at an identity provider, you are still signed in there.";
   draw(byId("signed-out"), [h("h1", {}, "You have signed out"), h("p", { class: "muted" }, remark), again]);
   again?.focus();
 }
