@@ -331,7 +331,8 @@ class ApplicationJobs:
             self._send(begun)
         success_codes = tuple(launch.get("success_codes", ()))
         with within_attempt(variables):
-            attempt.run = self._runner.start(kind, context, attempt.write, success_codes, variables["PEERCRON_RUN_ID"])
+            run_id = variables["PEERCRON_RUN_ID"]
+            attempt.run = self._runner.start(kind, context, attempt.write, success_codes, run_id, attempt.mask)
         if message.renews:
             attempt.expect_renewal()
         self._tasks.start(self._finish(attempt, attempt.run, client, work, started_ms, note_on_success(kind, context)))

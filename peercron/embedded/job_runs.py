@@ -31,6 +31,7 @@ from peercron.jobs.interrupts import is_from_signal
 from peercron.jobs.job_class import Job, describe_error, is_coroutine, perform
 from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.tracebacks import IS_LOGGED, format_traceback, own_frames
+from peercron.system.redaction.masking import NO_MASK, Mask
 from peercron.system.serialization.exception_json import class_path
 
 #: If a cancelled job has not ended after this time, the application's log and the run's output say so.
@@ -108,12 +109,14 @@ class JobRunner:
         write: Callable[[str], None],
         success_codes: tuple[int, ...] = (),
         run_id: str = "",
+        mask: Mask = NO_MASK,
     ) -> JobRun:
         """Start a job in the running event loop. `write` gets its output, in any thread.
 
-        `run_id`: the run that the log names, if it is a later one than that in the context.
+        `run_id`: the run that the log names, if it is a later one than that in the context. `mask`: the secrets that
+        the application's log must not get.
         """
-        return JobRun(kind, context, write, self._output, success_codes, run_id or context.run_id)
+        return JobRun(kind, context, write, self._output, success_codes, run_id or context.run_id, mask)
 
 
 class JobRun:
@@ -127,8 +130,9 @@ class JobRun:
         output: RunOutput,
         success_codes: tuple[int, ...],
         run_id: str,
+        mask: Mask,
     ) -> None:
-        self._run_id = run_id
+        self._run_id, self._mask = run_id, mask
         self._context, self._write, self._success_codes = context, write, success_codes
         self._has_begun, self._pid = False, os.getpid()
         #: True: `cancel` was called. `ctx.cancelled` does not tell, because the job can set that event too.
@@ -162,7 +166,7 @@ class JobRun:
         if self._is_cancelled:
             return Ending(exit_code=None, was_cancelled=True)
         try:
-            with output.sent_to(self._write):
+            with output.sent_to(self._write, self._mask):
                 returned = await self._perform(kind)
         except GeneratorExit:  # the event loop has closed
             raise
@@ -211,7 +215,7 @@ class JobRun:
             if isinstance(error, SystemExit) and (error.code is None or isinstance(error.code, int)):
                 status = (error.code or 0) & 0xFF
             elif error is not None:
-                sys.stderr.write(format_traceback(error))
+                sys.stderr.write(self._mask.text(format_traceback(error)))
             sys.stdout.flush()
             sys.stderr.flush()
         os._exit(status)
@@ -234,11 +238,14 @@ class JobRun:
         return ending._replace(raised=(class_path(error), traceback), retry_after_ms=retry_after_ms(error))
 
     def _log_failure(self, reason: str, error: BaseException | None) -> None:
-        facts = self._context.facts
-        exc_info = None if error is None else (type(error), error, own_frames(error))
+        facts, reason = self._context.facts, self._mask.text(reason)
+        traceback = format_traceback(error) if error is not None and self._mask else ""
         if isinstance(error, RetryLater):
             log_retry(facts.job, self._run_id, facts.attempt, reason)
+        elif (masked := self._mask.text(traceback)) != traceback:  # a handler would format the exception anew
+            log_failure(facts.job, self._run_id, facts.attempt, reason, details=masked)
         else:
+            exc_info = None if error is None else (type(error), error, own_frames(error))
             log_failure(facts.job, self._run_id, facts.attempt, reason, exc_info=exc_info)
 
     async def _call_in_thread(self, function: Callable[..., Any], *arguments: Any) -> Any:

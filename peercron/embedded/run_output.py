@@ -1,6 +1,7 @@
 """Collects the output of an in-process job: what the job prints, and its log records.
 
-Output of other parts of the application is not collected.
+Output of other parts of the application is not collected. The application's own streams and log get a job's output with
+its secrets masked.
 """
 
 from __future__ import annotations
@@ -15,8 +16,12 @@ from contextvars import ContextVar
 from functools import cache
 from typing import Any, Final
 
+from peercron.system.redaction.masking import NO_MASK, Mask
+
 #: Receives what the current task or thread prints. None: the task belongs to no run.
 _RECEIVER: ContextVar[Callable[[str], None] | None] = ContextVar("peercron_run_output", default=None)
+#: The secrets of the run to which the current task or thread belongs.
+_MASK: ContextVar[Mask] = ContextVar("peercron_run_mask", default=NO_MASK)
 #: The logger of `ctx.log`. By default, many applications log only warnings. So this logger gets the level INFO, unless
 #: the application has set a level for it.
 _JOB_LOGGER: Final = "peercron.job"
@@ -37,11 +42,14 @@ class _Stream:
         self._stream: Any = _Nowhere() if original is None else original
 
     def write(self, text: str) -> Any:
-        receive = _RECEIVER.get()
-        if receive is None:
+        if (receive := _RECEIVER.get()) is not None:
+            receive(text)
+            if not self.echo:
+                return len(text)
+        if not (mask := _MASK.get()):
             return self._stream.write(text)
-        receive(text)
-        return self._stream.write(text) if self.echo else len(text)
+        self._stream.write(mask.text(text))
+        return len(text)
 
     def writelines(self, texts: Iterable[str]) -> None:
         for text in texts:
@@ -88,6 +96,9 @@ def _collect_log_records() -> None:
     handler, call_handlers = _LogHandler(), logging.Logger.callHandlers
 
     def call_all_handlers(self: logging.Logger, record: logging.LogRecord) -> None:
+        if mask := _MASK.get():
+            with suppress(Exception):  # the handlers report a bad logging call
+                _mask_record(record, mask)
         if _RECEIVER.get() is None or not _reaches_root(self):
             call_handlers(self, record)
             return
@@ -99,6 +110,16 @@ def _collect_log_records() -> None:
             _RECEIVER.reset(token)
 
     logging.Logger.callHandlers = call_all_handlers  # type: ignore[method-assign]
+
+
+def _mask_record(record: logging.LogRecord, mask: Mask) -> None:
+    """Replace the message and the exception of a record with masked text, if they have a secret."""
+    message = record.getMessage()
+    traceback = logging.Formatter().formatException(record.exc_info) if record.exc_info else ""
+    if mask.text(traceback) != traceback:
+        message, record.exc_info, record.exc_text = f"{message}\n{traceback}", None, None
+    if (masked := mask.text(message)) != message:
+        record.msg, record.args = masked, ()
 
 
 def _reaches_root(logger: logging.Logger) -> bool:
@@ -117,20 +138,22 @@ class RunOutput:
         self._runs, self._echo = 0, echo
 
     @contextmanager
-    def sent_to(self, receive: Callable[[str], None]) -> Iterator[None]:
+    def sent_to(self, receive: Callable[[str], None], mask: Mask = NO_MASK) -> Iterator[None]:
         """Pass all output and log records of the current task to `receive`.
 
-        This includes the tasks that it starts, and the functions that it runs with `asyncio.to_thread`.
+        This includes the tasks that it starts, and the functions that it runs with `asyncio.to_thread`. `mask` hides
+        secrets from the application's streams and log.
         """
         if self._runs == 0:
             self._begin()
         self._runs += 1
-        token = _RECEIVER.set(receive)
+        token, mask_token = _RECEIVER.set(receive), _MASK.set(mask)
         try:
             yield
         finally:
             with suppress(ValueError):  # the garbage collector closes an unfinished job in another context
                 _RECEIVER.reset(token)
+                _MASK.reset(mask_token)
             self._runs -= 1
             if self._runs == 0:
                 self._end()

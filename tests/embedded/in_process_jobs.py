@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import sys
 import threading
@@ -30,6 +31,16 @@ async def talks() -> None:
 @peercron.job(in_process=True)
 async def fails() -> None:
     raise ValueError("no pool")
+
+
+@peercron.job(in_process=True)
+def tells_its_secret() -> None:
+    sys.stdout.write(f"using {os.environ['WORD']}\n")
+    try:
+        raise OSError(os.environ["WORD"])
+    except OSError as error:
+        logging.getLogger("shop").exception("no login with %s", os.environ["WORD"])
+        raise ValueError(f"no pool at {os.environ['WORD']}") from error
 
 
 @peercron.job(in_process=True)

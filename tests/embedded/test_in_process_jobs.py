@@ -579,6 +579,25 @@ async def test_secrets_are_masked_in_the_output(host, monkeypatch):
     assert (await host.result(key)).output_tail == host.output(key) == "***\n"
 
 
+async def test_secrets_are_masked_in_the_log_of_the_application(host, monkeypatch, caplog, capsys):
+    monkeypatch.setenv("WORD", "correct-horse")
+    await host.attach()
+    await host.result(host.call("tells_its_secret", (EnvEntry("WORD", SecretSource.ENV, "WORD"),)))
+    own, failure = [record for record in caplog.records if record.levelno == logging.ERROR]
+    assert own.getMessage().startswith("no login with ***\nTraceback")
+    assert all(part in failure.getMessage() for part in ("OSError: ***", "in tells_its_secret", "no pool at ***"))
+    assert failure.msg.startswith("job %s failed"), "error trackers group by this text"
+    assert "correct-horse" not in caplog.text + repr([vars(own), vars(failure)])
+    assert capsys.readouterr().out == "using ***\n"
+
+
+async def test_an_exception_without_a_secret_stays_in_its_log_record(host, monkeypatch, caplog):
+    monkeypatch.setenv("WORD", "correct-horse")
+    await host.attach()
+    await host.result(host.call("fails", (EnvEntry("WORD", SecretSource.ENV, "WORD"),)))
+    assert [record.exc_info[0] for record in failures(caplog)] == [ValueError]
+
+
 @pytest.mark.processes
 async def test_commands_get_the_environment_of_the_newest_process(host):
     await host.start_guardian()
