@@ -124,6 +124,10 @@ class Supervisor:
         """(Run id, token) -> attempt that was launched, and whose end has not been reported yet. Do not modify."""
         return self._running
 
+    def started_spec(self, run_id: str, token: int) -> AttemptSpec | None:
+        """Return the spec of a running attempt, unless it was adopted: such a spec lacks its true task."""
+        return None if (run_id, token) in self._adopted else self._running.get((run_id, token))
+
     @property
     def ready(self) -> dict[tuple[str, int], AttemptSpec]:
         """(Run id, token) -> attempt that is prepared and waits for its release. Do not modify."""

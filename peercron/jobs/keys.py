@@ -34,6 +34,7 @@ NOT_ATTRIBUTES: Final = frozenset(
         "container",
         "application",
         "background",
+        "shared_data",
         "ping_reference",
         "pause",
     )

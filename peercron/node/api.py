@@ -16,6 +16,7 @@ from peercron.core.feature_level import awaits_founders, with_missing_members
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
+from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.errors import NoLeader, OutcomeUnknown
 from peercron.errors import Refused as RefusedError
 from peercron.execution.supervisor import application_of
@@ -267,6 +268,9 @@ class NodeApi:
 
     def runs_here(self, run_id: str, token: int) -> bool:
         return (run_id, token) in self._node.supervisor.running
+
+    def started_spec(self, run_id: str, token: int) -> AttemptSpec | None:
+        return self._node.supervisor.started_spec(run_id, token)
 
     def unwritten_outputs(self) -> Mapping[str, bytes]:
         return self._node.supervisor.unwritten_outputs

@@ -11,6 +11,7 @@ from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
+from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.formats.wire.worker_messages import OutputPiece
 from peercron.node.history.audit_table import AuditGap
 from peercron.node.history.damage import Loss
@@ -197,6 +198,10 @@ class NodePort(Protocol):
 
     def runs_here(self, run_id: str, token: int) -> bool:
         """Tell whether this attempt is alive on this node, even if the replicated state does not know it."""
+        ...
+
+    def started_spec(self, run_id: str, token: int) -> AttemptSpec | None:
+        """Return the spec of an attempt that `runs_here`. None: it does not, or this process has only adopted it."""
         ...
 
     async def serve_worker(self, connection: WorkerConnection, origin: Origin) -> None:

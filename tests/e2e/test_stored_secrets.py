@@ -105,7 +105,7 @@ def use_everywhere(shop, outside):
     jobs = {
         "member": {"shell": PRINT, "env": {"DSN": DSN}},
         "worker": {"script": f"#!/bin/sh\n{PRINT}; exit 1", "env_file": {"secret": "dotenv"}, "workers": ["web"]},
-        "http": {"http": {"url": outside.url, "headers": {"X-Key": DSN}, "send_token": False}, "workers": ["web"]},
+        "http": {"http": {"url": outside.url, "headers": {"X-Key": DSN}}, "workers": ["web"]},
         "live": {
             "shell": f"touch {gate}; while [ -e {gate} ]; do sleep 0.2; done",
             "env": {"DSN": DSN},

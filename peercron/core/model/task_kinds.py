@@ -83,6 +83,8 @@ class CommandTask:
     script: str = since(5, default="")
     #: The file name of the script's copy. Empty: the name of the job.
     script_name: str = since(6, default="")
+    #: With `user` or `container`: the token of a run also covers the data of the job's namespace.
+    shares_data: bool = since(8, default=False)
 
 
 @tagged("http", since=1)
@@ -107,8 +109,10 @@ class HttpTask:
     header_references: tuple[HeaderReference, ...] = since(4, default=())
     #: True: the call ignores the forward proxy of its node.
     direct: bool = since(4, default=False)
-    #: False: the call has no header with the access token of its run.
+    #: False: the job says `send_token = false`. Only members below level 8 act on this: they send the token by default.
     sends_token: bool = since(6, default=True)
+    #: True: the job says `send_token = true`, so the call has a header with the access token of its run.
+    shares_token: bool = since(8, default=False)
 
 
 @tagged("class", since=2)

@@ -9,9 +9,10 @@ from peercron.core.feature_level import LEVEL, level_of
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member, Role
 from peercron.core.model.policies import Concurrency, Losers, Mode
+from peercron.core.model.run_tokens import without_token_fields
 from peercron.core.model.script_names import without_script_name
 from peercron.core.model.secrets import is_stored
-from peercron.core.model.task_kinds import ClassTask, HttpTask
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.model.workers import Worker
 from peercron.core.queries.nodes.health_checks import health_problem, is_probed_by_members
@@ -127,9 +128,7 @@ def _level_to_run(definition: Definition) -> int:
         definition = replace(definition, ping_reference=None)
     if isinstance(definition.trigger, HookTrigger) and is_stored(definition.trigger.secret):
         definition = replace(definition, trigger=HookTrigger(None))
-    task = without_script_name(definition.task)
-    if isinstance(task, HttpTask) and not task.sends_token:  # the voter keeps the token back
-        task = replace(task, sends_token=True)
+    task = without_token_fields(without_script_name(definition.task))
     return level_of(definition if task is definition.task else replace(definition, task=task))
 
 

@@ -60,8 +60,8 @@ def build_spec(
         **(variables_for_python(state, run, results) if isinstance(task, ClassTask) else {}),
         **(results.variables() if results and isinstance(task, CommandTask | ClassTask) else {}),
     }
-    if isinstance(task, HttpTask) and not task.sends_token:
-        # Remove the token on the member, because a worker of an older release would send it despite `sends_token`.
+    if isinstance(task, HttpTask) and not task.shares_token:
+        # Remove the token on the member, because a worker of an older release would send it.
         del env["PEERCRON_TOKEN"]
     if isinstance(task, ClassTask):
         env |= _variables_for_arguments(state, run, definition)

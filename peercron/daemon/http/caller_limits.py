@@ -1,8 +1,9 @@
-"""Limits of the credential of a run on a worker: it covers its own run, and the data of its job's namespace.
+"""Limits of a caller that gets only the routes that are listed here, and never a new one by its class.
 
-A worker may be stolen, so its runs get less than the runs on members, which can read everything. The runs in a team's
-namespace have the same limits on members. So has the worker token of an application, which can also define and claim
-the application's jobs. These callers get only the routes that are listed here, and never a new one by its class.
+A worker may be stolen, so its runs get their own run and the data of their job's namespace, while runs on members can
+read everything. The runs in a team's namespace have the same limits on members. So has the worker token of an
+application, which can also define and claim the application's jobs. A run as another user or in a container, and the
+service that an HTTP job calls, get only their own run; see `model.run_tokens`.
 """
 
 from __future__ import annotations
@@ -11,8 +12,6 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from peercron.core.cluster_state import ClusterState
-from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.rights import namespace_in_path
 from peercron.errors import Refused
@@ -68,10 +67,10 @@ IN_NAMESPACE: Final[Endpoints] = frozenset(
 BY_FULL_NAME: Final[Endpoints] = frozenset({locks.FENCE, external_triggers.EMIT_EVENT})
 #: Routes whose parameter `id` is a run.
 OF_RUN: Final[Endpoints] = frozenset({runs.GET, runs.READ_LOG, runs.READ_PAYLOAD})
-#: The requests inside a batch or a frame connection are checked one by one, and sessions by `check_client_session`.
-CHECKED_LATER: Final[Endpoints] = frozenset(
-    {batches.RUN, batches.OPEN_FRAMES, client_sessions.OPEN, client_sessions.RENEW, client_sessions.CLOSE}
-)
+#: The requests inside a batch or a frame connection are checked one by one.
+OUTER: Final[Endpoints] = frozenset({batches.RUN, batches.OPEN_FRAMES})
+#: Their handlers call `check_client_session`.
+OF_SESSIONS: Final[Endpoints] = frozenset({client_sessions.OPEN, client_sessions.RENEW, client_sessions.CLOSE})
 #: Routes for the token of an application. Their handlers call `require` or `check_client_session`.
 OF_APPLICATION: Final[Endpoints] = frozenset(
     {
@@ -88,40 +87,34 @@ OF_APPLICATION: Final[Endpoints] = frozenset(
 
 @as_struct
 class CallerLimits:
-    """A run on a worker, or the application of a worker, that sends a request."""
+    """What a run, or the application of a worker, may use."""
 
     namespace: str
     #: The id of the run. For a shard also that of its parent, which may be its PEERCRON_RUN_ID.
     run_ids: tuple[str, ...]
     #: The group of an application's token. Empty: the sender is a run.
     group: str = ""
+    #: The key of the queue and the id of the item that the run works on. The queue may be in another namespace.
+    item: tuple[str, str] | None = None
+    #: How the run could get the data of its namespace. Empty: it has the data.
+    advice_for_data: str = ""
 
 
-#: Set if the request has the credential of a run on a worker.
+#: Set if the request has a credential with such limits.
 CALLER_LIMITS: web.RequestKey[CallerLimits] = web.RequestKey("caller_limits", CallerLimits)
 ENDPOINT: web.RequestKey[Endpoint[Any, Any]] = web.RequestKey("endpoint", Endpoint)
-
-
-def worker_run(state: ClusterState, run_id: str) -> CallerLimits | None:
-    """Return the limits of a run with a live attempt, or None if it runs on a member and belongs to no team.
-
-    The run's definition does not tell: a retry keeps it, but goes to the nodes that the job names now. The state may
-    lack a run of mode `slice`.
-    """
-    run = state.runs.get(run_id)
-    namespace = run.job_key.partition("/")[0] if run is not None else namespace_of_uid(state, run_id)
-    is_on_member = run is None or run.live_attempt is None or run.live_attempt.member in state.members
-    if is_on_member and namespace not in state.namespaces:
-        return None
-    return CallerLimits(namespace, (run_id, run.parent) if run is not None and run.parent else (run_id,))
 
 
 def check_route(request: web.Request, sender: CallerLimits) -> None:
     """Raise Refused unless the request stays within the sender's run and namespace."""
     endpoint, path = request.get(ENDPOINT), request.match_info
-    if endpoint in CHECKED_LATER or (endpoint in OF_RUN and path["id"] in sender.run_ids):
+    if endpoint in OUTER or (endpoint in OF_RUN and path["id"] in sender.run_ids):
         return
-    if endpoint in OF_APPLICATION and sender.group:
+    if endpoint is queues.GET_ITEM and (f"{path['namespace']}/{path['name']}", path["id"]) == sender.item:
+        return
+    if sender.advice_for_data:
+        raise Refused("forbidden", f"permission denied: this token covers only its own run; {sender.advice_for_data}")
+    if endpoint in OF_SESSIONS or (endpoint in OF_APPLICATION and sender.group):
         return
     if endpoint not in IN_NAMESPACE and endpoint not in BY_FULL_NAME:
         raise beyond_limits(sender, "for more, use an access token with other scopes")
@@ -135,7 +128,7 @@ def beyond_limits(sender: CallerLimits, advice: str) -> Refused:
     who = (
         "this worker token can use only its application's jobs"
         if sender.group
-        else "a run on a worker or of a team can use only its own run"
+        else "the token of this run covers only the run"
     )
     data = f"the keys, locks, queues and events of namespace {sender.namespace}"
     return Refused("forbidden", f"permission denied: {who}, and {data}; {advice}")

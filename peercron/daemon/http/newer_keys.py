@@ -12,11 +12,11 @@ from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.namespaces import PurgeNamespace, SetNamespace
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.tokens import CreateToken
-from peercron.core.feature_level import objection, with_missing_members
+from peercron.core.feature_level import LEVEL, objection, with_missing_members
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import DeclaredPool
 from peercron.core.model.secrets import secrets_of_job
-from peercron.core.model.task_kinds import HttpTask
+from peercron.core.model.task_kinds import CommandTask, HttpTask
 from peercron.core.reasons import words
 from peercron.errors import Refused
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
@@ -43,9 +43,14 @@ def refuse_newer_keys(state: ClusterState, command: Command) -> None:
 
 def _newer_job_keys(command: Command, level: int) -> Iterator[str]:
     lacking = [(name, field) for name, (field, since) in _NAMED_KEYS.items() if level < since]
-    for definition in command.definitions if lacking and isinstance(command, ApplyJobs) else ():
+    for definition in command.definitions if level < LEVEL and isinstance(command, ApplyJobs) else ():
         given = (name for name, field in lacking if getattr(definition, field) != getattr(DEFAULTS, field))
         yield from (f"job {definition.key}: {name}" for name in given)
+        if level < JOB_KEYS["shared_data"].since:
+            if isinstance(definition.task, CommandTask) and definition.task.shares_data:
+                yield f"job {definition.key}: shared_data"
+            if isinstance(definition.task, HttpTask) and definition.task.shares_token:
+                yield f"job {definition.key}: http.send_token = true"
 
 
 def _newer_settings(command: Command) -> Iterator[str]:

@@ -59,6 +59,7 @@ JobDefinition = TypedDict(
         "env": dict[str, AnyJson],
         "env_file": str | dict[str, AnyJson],
         "user": str,
+        "shared_data": bool,
         "cwd": str,
         "kill_grace": str,
         "lost_after": str,

@@ -834,14 +834,15 @@ class HttpTable(Table):
         Key("`false`: call directly, also if the node has a [proxy](../proxies.md)", example="false", within_team=True),
     ] = True
     send_token: Annotated[
-        bool,
+        bool | None,
         Key(
-            "`false`: do not send the [run's access token](../access.md#what-a-run-may-do) in the header "
+            "`true`: send an [access token for this run alone](../access.md#what-a-run-may-do) in the header "
             "`Peercron-Token`",
-            example="false",
+            example="true",
+            default_text="`false`",
             within_team=True,
         ),
-    ] = True
+    ] = None
 
 
 class ParamTable(Table):

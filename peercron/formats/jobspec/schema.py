@@ -681,6 +681,22 @@ class JobTable(Table):
             within_team=True,
         ),
     ] = None
+    shared_data: Annotated[
+        bool | None,
+        Key(
+            "with `user` or `container`: let the [run's access token](../access.md#what-a-run-may-do) use the keys, "
+            "locks, queues and events of the job's namespace; these can start other jobs",
+            section="Task",
+            example="true",
+            beside=('shell = "true"', 'user = "www-data"'),
+            default_text="`false`",
+            tasks=(*_COMMANDS, "container"),
+            in_defaults=False,
+            within_team=True,
+            since=8,
+            python=None,
+        ),
+    ] = None
     cwd: Annotated[
         str | None,
         Key(

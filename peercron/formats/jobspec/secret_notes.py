@@ -1,4 +1,4 @@
-"""Notes on secrets that a job has as text, sends to strangers, or names in a way that is not replaced."""
+"""Notes on secrets that a job has as text, or names in a way that is not replaced."""
 
 from __future__ import annotations
 
@@ -6,11 +6,9 @@ import json
 import re
 from collections.abc import Iterator
 from typing import Final
-from urllib.parse import urlsplit
 
 from peercron.core.model.task_kinds import ApplicationTask, HttpTask, SecretSource, Task, TcpTask
 from peercron.first_use import lazy_pattern
-from peercron.system.net.address import looks_public
 from peercron.system.redaction.credentials import without_passwords
 
 #: A note quotes at most this much of the text before a placeholder.
@@ -39,11 +37,6 @@ def _notes_on_http(task: HttpTask) -> Iterator[str]:
         yield f"http: {found[0]} in the body is sent as it stands; only `url` and `headers` can have references"
     if without_passwords(task.url) != task.url:
         yield 'http.url: everybody with read access can see its password; write url = {file = "/path"}'
-    if task.sends_token and looks_public(host := _host_of(task)):
-        yield (
-            f"http: {host:.80} looks public, and gets the run's access token; "
-            "unless it uses the cluster, add send_token = false to `http`"
-        )
 
 
 def _reference_for(placeholder: re.Match[str]) -> str:
@@ -53,12 +46,3 @@ def _reference_for(placeholder: re.Match[str]) -> str:
         return 'write {env = "NAME"}, and put the whole text into that variable'
     more = f", prefix = {json.dumps(prefix, ensure_ascii=False)}" if prefix else ""
     return f'write {{env = "NAME"{more}}}'
-
-
-def _host_of(task: HttpTask) -> str:
-    """Return the host that the task calls, or "" if the definition does not tell."""
-    try:
-        parts = urlsplit(task.url_reference.prefix if task.url_reference else task.url)
-    except ValueError:
-        return ""
-    return (parts.hostname or "") if task.url or parts.path or parts.query else ""

@@ -96,7 +96,7 @@ def render_task(task: Task) -> dict[str, Any]:
                 table = {"container": render_container(task.container)}
             table |= _render_environment(env) | _render_env_file(task.env_file)
             table |= {key: text for key, text in (("user", user), ("cwd", cwd)) if text}
-            table |= _render_memory_max(memory_max_bytes)
+            table |= ({"shared_data": True} if task.shares_data else {}) | _render_memory_max(memory_max_bytes)
             return table | ({} if background is Background.KILL else {"background": str(background)})
         case ClassTask(target, env, cwd, memory_max_bytes):
             table = {"class": target} | _render_environment(env) | ({"cwd": cwd} if cwd else {})
@@ -130,6 +130,8 @@ def _command(table: JobTable, add_problem: AddProblem) -> CommandTask:
         if (size := sum(len(text.encode()) for text in texts)) > limits.ARGUMENT_BYTES_MAX:
             add_problem(key, f"must have at most {limits.ARGUMENT_BYTES_MAX} bytes; got {size}")
     _check_cwd(table, add_problem)
+    if table.shared_data is not None and not table.user and table.container is None:
+        add_problem("shared_data", "allowed only with user or container; a job as the node's user always has the data")
     return CommandTask(
         argv,
         shell,
@@ -143,6 +145,7 @@ def _command(table: JobTable, add_problem: AddProblem) -> CommandTask:
         script=_script(table, add_problem),
         # A client that replaces the script with another task need not know this key.
         script_name=(table.script_name or "") if table.script else "",
+        shares_data=bool(table.shared_data),
     )
 
 
@@ -301,7 +304,8 @@ def _http(table: HttpTable, add_problem: AddProblem) -> HttpTask:
         expect_json=_expected_json(expect.json, add_problem),
         ca=table.ca,
         direct=not table.proxy,
-        sends_token=table.send_token,
+        sends_token=table.send_token is not False,
+        shares_token=table.send_token is True,
     )
 
 
@@ -380,7 +384,8 @@ def _render_http(task: HttpTask) -> dict[str, Any]:
         table["expect"] = {"status": statuses, **content}
     elif statuses:
         table["expect"] = statuses
-    table |= {} if task.sends_token else {"send_token": False}
+    if task.shares_token or not task.sends_token:
+        table["send_token"] = task.shares_token
     return table | ({"ca": task.ca} if task.ca else {}) | ({"proxy": False} if task.direct else {})
 
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.run_tokens import without_token_fields
 from peercron.core.model.script_names import without_script_name
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.queries.runs.counted_shards import is_one_of_many
@@ -163,7 +164,7 @@ class Updates:
         job = state.jobs.get(rows.run.job_uid)
         keep = (rows.definition if job is None else job.definition).keep
         return Spec(
-            replace(spec, env=env),
+            replace(spec, env=env, task=without_token_fields(spec.task)),
             rows.definition.mailto,
             rows.definition.mailfrom,
             upload,

@@ -98,27 +98,6 @@ def is_loopback(host: str) -> bool:
         return False
 
 
-#: Last labels of names that the public DNS does not have: reserved ones, and those that private networks often use.
-_PRIVATE_ENDINGS = frozenset({
-    "localhost", "local", "internal", "arpa", "test", "example", "invalid",
-    "localdomain", "lan", "home", "corp", "intranet", "private", "svc", "default", "consul", "docker",
-})  # fmt: skip
-
-
-def looks_public(host: str) -> bool:
-    """Return whether a host seems to be on the internet, by its text alone. No name is looked up.
-
-    >>> [looks_public(host) for host in ("example.org", "web", "web.shop.svc", "10.0.0.7")]
-    [True, False, False, False]
-    """
-    try:
-        address = ipaddress.ip_address(host)
-    except ValueError:
-        _, dot, ending = host.lower().rstrip(".").rpartition(".")
-        return bool(dot) and ending not in _PRIVATE_ENDINGS and not ending.isdigit()
-    return (getattr(address, "ipv4_mapped", None) or address).is_global
-
-
 def is_unspecified(host: str) -> bool:
     """Return whether the host is a wildcard address (0.0.0.0 or ::), which means all addresses of this machine."""
     return host in _UNSPECIFIED

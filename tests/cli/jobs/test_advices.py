@@ -288,11 +288,6 @@ NOTES: Final = {
         'in `http`, add headers = {Content-Type = "application/json"}',
         [f"+{IT}", ("in `http`, add ", "")],
     ),
-    "a public host": Case(
-        job('http = {url = "https://example.com/run"}'),
-        "add send_token = false to `http`",
-        [('run"', 'run", send_token = false')],
-    ),
     "a placeholder within a URL": Case(
         job(f'http = {{url = "{URL}/$KEY/a"}}'),
         "put the whole text into that variable",

@@ -135,12 +135,12 @@ def test_an_older_worker_gets_no_retry_of_a_definition_that_had_a_stored_secret(
     assert choose(state, job(state), state.runs[run_id]).member is None
 
 
-@pytest.mark.parametrize("sends_token", [True, False])
-def test_an_older_worker_has_no_token_to_send_if_the_job_sends_none(sends_token):
+@pytest.mark.parametrize("keys", [{}, {"sends_token": False}, {"shares_token": True}], ids=str)
+def test_an_older_worker_has_a_token_to_send_only_if_the_job_asks_for_that(keys):
     state = with_workers("old", level=5)
-    rows = attempt_rows(state, run_on_workers(state, task=HttpTask("GET", "http://shop", sends_token=sends_token)))
+    rows = attempt_rows(state, run_on_workers(state, task=HttpTask("GET", "http://shop", **keys)))
     spec = build_spec(state, rows, node="old", url="", credential="pcr_run_1", held=False)
-    assert ("pcr_run_1" in repr(spec)) is sends_token
+    assert ("pcr_run_1" in repr(spec)) is ("shares_token" in keys)
 
 
 def test_random_changes_keep_the_weight_and_the_users_right(state):

@@ -32,9 +32,11 @@ from peercron.core.model.event_statistics import Statistics
 from peercron.core.model.idempotency import Once
 from peercron.core.model.members import Configuration, MemberInfo
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.queries.jobs.pauses import shown_end_ms
 from peercron.core.reasons import words
+from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.daemon.background import alert_sender, dead_mans_switch, outage_alerts, problem_watcher
 from peercron.daemon.background.tasks import BackgroundTasks
@@ -88,6 +90,8 @@ class FakeNode:
         state.statistics = state.statistics or Statistics()
         #: (run id, token) of attempts that only this node knows. In mode slice, a node starts such attempts.
         self.running: list[tuple[str, int]] = []
+        #: The specs of those attempts, if they are not plain commands. None: the attempt was adopted.
+        self.specs: dict[tuple[str, int], AttemptSpec | None] = {}
         self.unwritten: dict[str, bytes] = {}
         #: The access tokens in the log, if the state does not have them yet. None: the state has them all.
         self.logged_tokens: KnownTokens | None = None
@@ -109,6 +113,10 @@ class FakeNode:
 
     def runs_here(self, run_id: str, token: int) -> bool:
         return (run_id, token) in self.running
+
+    def started_spec(self, run_id: str, token: int) -> AttemptSpec | None:
+        plain = AttemptSpec(run_id, token, 1, "default/hello", 0, CommandTask(shell="true"), 0, 0, {})
+        return self.specs.get((run_id, token), plain) if self.runs_here(run_id, token) else None
 
     def leader(self) -> str | None:
         return "n1" if self.has_leader else None

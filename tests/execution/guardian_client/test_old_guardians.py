@@ -70,10 +70,12 @@ async def node(tmp_path: Path) -> AsyncIterator[Restarts]:
 async def test_an_adopted_step_keeps_its_output_its_result_and_its_usage(node: Restarts) -> None:
     key, _ = await node.extended(script=WAITS + "; echo rows=5 > $PEERCRON_RESULT", results="{}")
     guardian = find_process(node.supervisor.guardian_pid)
+    assert node.supervisor.started_spec(*key).task.shell
     await node.supervisor.detach(1.0)
     node.supervisor = node.new_supervisor()
     await node.start()
     assert (node.supervisor.held(), node.supervisor.running[key].job_key) == ({key}, "default/job")
+    assert node.supervisor.started_spec(*key) is None, "its task is unknown, so it must not decide about its token"
     (node.folder / "go").touch()
     result = await node.result(key)
     assert (result.outcome, result.result, result.peak_bytes > 0) == (AttemptState.SUCCEEDED, '{"rows":"5"}', True)

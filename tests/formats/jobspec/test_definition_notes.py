@@ -39,7 +39,6 @@ TRUE = 'shell = "true"\n'
         ('http = {url = "http://localhost/$TOKEN/a"}', "http.url: $TOKEN is sent as it stands"),
         ('http = {url = "http://localhost/", method = "POST", body = "$TOKEN"}', "http: $TOKEN in the body"),
         ('http = {url = "http://ann:secret@localhost/"}', "http.url: everybody with read access"),
-        ('http = {url = "https://example.org/"}', "http: example.org looks public"),
     ],
 )
 def test_a_note_without_a_cluster_is_one_of_a_plan(keys: str, note: str) -> None:

@@ -483,4 +483,6 @@ COMMANDS: tuple[commands.Command, ...] = (
     AdoptJobs("f1", 3, is_file=True, linked_owners=(("ops", ("db",)),), released=(("default/mail", "db"),)),
     ApplyJobs((CALL,), "import:shop", defaults_per_node=(("default/mail", 2),)),
     CreateToken("prometheus", bytes(range(32)), (Scope.METRICS,)),
+    PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(("true",), user="nobody", shares_data=True))),
+    PutJob(dataclasses.replace(CALL, task=task_kinds.HttpTask("GET", "http://127.0.0.1/x", shares_token=True))),
 )

@@ -152,6 +152,12 @@ def test_only_a_worker_that_can_read_it_gets_the_name_of_a_script(single, level,
     assert message.spec.task == CommandTask(script="date\n", script_name=name)
 
 
+def test_an_older_worker_runs_a_job_with_shared_data_and_gets_a_task_that_it_can_read(single) -> None:
+    line, task = single.join("w", info=replace(hello_of("w").info, level=7)), CommandTask(shell="date", user="nobody")
+    single.assign(line, replace(job_of(), task=replace(task, shares_data=True)))
+    assert [message.spec.task for message in line.all(Spec)] == [task]
+
+
 @pytest.mark.parametrize(("level", "inherited"), [(5, {}), (6, {"db": "prod"})])
 def test_an_older_worker_gets_no_inherited_default_that_would_override_that_of_a_function(single, level, inherited):
     line, first = single.join("w", info=replace(hello_of("w").info, level=level)), job_of(params=(("db", "prod"),))

@@ -205,7 +205,10 @@ _TOKEN: Final = (
     "An access token (pcr_…), or a root credential that was derived from the cluster's secret. Required once the "
     "cluster has a token. Each operation names the scope that it needs. Scopes: "
 ) + "; ".join(f"{scope}: {may}" for scope, may in SCOPE_DESCRIPTIONS.items())
-_OF_RUN: Final = "The PEERCRON_TOKEN of an attempt. Its scope is `data`. It is valid until the attempt ends."
+_OF_RUN: Final = (
+    "The PEERCRON_TOKEN of an attempt. It is valid until the attempt ends, and has at most the scope `data`. That of "
+    "an HTTP job covers only its run. So does that of a job with `user` or `container`, unless it has `shared_data`."
+)
 
 
 def _security(route: Endpoint[Any, Any]) -> Iterator[Schema]:

@@ -14,6 +14,7 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import CancelRun, Checkpoint, ReportDefaults, RunJob
 from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.run_tokens import is_isolated
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.flows.jobs_of_flow import first_job
@@ -278,6 +279,9 @@ async def report_defaults(request: web.Request, _: NoQuery) -> api.DefaultsTaken
         raise ConfigError([Problem("other_names", "must be a list of texts")])
     await catch_up_for_attempt(request)
     run_id = authenticate_attempt(request, request.match_info["id"], token)
+    run = node_of(request).state.runs.get(run_id)
+    if run is not None and run.definition is not None and is_isolated(run.definition.task):
+        raise Refused("forbidden", "permission denied: only a Python job sets the params of later steps in this way")
     await commit(request, ReportDefaults(run_id, token, tuple(params.items()), tuple(names)))
     return {"run": run_id}
 

@@ -186,20 +186,6 @@ async def test_a_plan_notes_a_secret_that_the_namespace_of_the_job_lacks(site):
     assert "peercron secret set" not in await plan_of(site, shell="true", env_file=DSN, namespace="shop")
 
 
-@pytest.mark.parametrize(
-    ("http", "is_noted"),
-    [
-        ({"url": "https://API.example.org./x"}, True),
-        ({"url": DSN | {"prefix": "https://example.org/hook/"}}, True),
-        ({"url": "https://example.org", "send_token": False}, False),
-        *[({"url": f"http://{host}/"}, False) for host in ("web", "web.svc.cluster.local", "10.0.0.7", "[::1]")],
-        ({"url": DSN}, False),
-    ],
-)
-async def test_a_plan_notes_a_job_that_sends_its_token_to_a_public_host(site, http, is_noted):
-    assert ("looks public" in await plan_of(site, http=http)) is is_noted
-
-
 async def test_without_scrypt_no_secret_is_stored_and_the_error_says_why(site, lose_scrypt):
     lose_scrypt()
     answer = await store(site)
