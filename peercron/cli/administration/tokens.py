@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-_SCOPES = "\n".join(f"  {scope:<7} {allowed}" for scope, allowed in SCOPE_DESCRIPTIONS.items())
+_SCOPES = "\n".join(f"  {scope:<8} {allowed}" for scope, allowed in SCOPE_DESCRIPTIONS.items())
 
 
 class _ScopeType(click.Choice):  # type: ignore[type-arg]

@@ -158,12 +158,13 @@ def _now_ms() -> int:
 def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...], now_ms: int) -> Any:
     """Return the state of a new cluster that has the jobs in this file."""
     from peercron.core.model.resources import DeclaredCalendar, DeclaredPool
+    from peercron.formats.jobspec.hidden_values import with_made_up_values
     from peercron.formats.jobspec.parse import read_document
     from peercron.views.schedule_simulator import simulated_cluster
 
     jobs = open_files([file], options_of())
     with located_problems(jobs, options_of()):
-        document = read_document(jobs.document)
+        document = read_document(with_made_up_values(jobs.document))
     definitions = document.definitions
     named = {name: None for definition in definitions if not definition.workers for name in definition.nodes}
     days = {each.name: each.rules for each in document.resources if isinstance(each, DeclaredCalendar)}

@@ -16,7 +16,7 @@ from peercron.cli.jobs.scripts import print_script_diff
 from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.progress import while_waiting
-from peercron.errors import ConfigError, OutcomeUnknown, Problem, Refused, Unreachable
+from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Problem, Refused, Unreachable
 from peercron.system.redaction.credentials import without_passwords
 from peercron.system.text.time_zones import Zone, named_zone
 from peercron.units import counted
@@ -312,11 +312,24 @@ def export(**filters: str | None) -> None:
     are missing, and replaces only those that belong to the --owner. That option alone adds the owner's unused ones.
 
     If you pass the output to `peercron apply`, nothing changes. -o json prints JSON, which `apply` also accepts.
+
+    Without the scope jobs, the file has <hidden> for values that may be secret, and the command then exits with 1.
     """
+    import tomllib
+
+    from peercron.formats.jobspec.hidden_values import HIDDEN, keys_with_placeholders
+
     options = options_of()
     params = {key: value for key, value in filters.items() if value}
     if options.output in ("table", "wide"):
         answer = options.connection().request("GET", "/v1/export", params=params | {"format": "toml"})
         click.echo(answer.body, nl=False)  # TOML is always UTF-8, whatever the terminal's encoding is
+        document = tomllib.loads(answer.body.decode()) if HIDDEN.encode() in answer.body else {}
     else:
-        print_record(options, options.get("/v1/export", **params), (), name="owner")
+        document = options.get("/v1/export", **params)
+        print_record(options, document, (), name="owner")
+    if count := len(list(keys_with_placeholders(document))):  # a backup must not lack them unnoticed
+        raise PeercronError(
+            f"the export is incomplete: it has {HIDDEN} for {counted(count, 'value')}, so `apply` refuses it; "
+            "use a token with scope jobs"
+        )

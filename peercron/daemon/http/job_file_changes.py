@@ -24,7 +24,7 @@ from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.job_file_resources import (
     PlannedResources,
 )
-from peercron.daemon.http.rights import rights_of
+from peercron.daemon.http.rights import hides_values, rights_of
 from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.inheritance_preview import Inheritance
 from peercron.daemon.overview.job_preview import (
@@ -40,6 +40,7 @@ from peercron.daemon.overview.revert_preview import deletion, notes_on_file_job,
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api import jobs_toml as api
 from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
+from peercron.formats.jobspec.hidden_values import hidden_pair
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec
 from peercron.formats.jobspec.render import render_job
 from peercron.formats.jobspec.statuses import render_status
@@ -77,7 +78,9 @@ async def job_changes(
     specs, now_ms = {spec.key: spec for spec in document.specs}, request.app[CLOCK].wall_ms()
     planned = {key: spec.definition for key, spec in specs.items()}
     former_keys = {new: old for old, new in due_moves(state, own_moves(state, command, planned), specs).items()}
-    changes = await list_cooperatively(_differences(state, specs, former_keys, owned, now_ms, is_file=command.is_file))
+    changes = await list_cooperatively(
+        _differences(request, state, specs, former_keys, owned, now_ms, is_file=command.is_file)
+    )
     renames = await _notes_on_renames(visible_node(request).state, document, changes, command.prune_owner is not None)
     changed = [change for change in changes if change["action"] in ("create", "update")]
     seen = _SeenState(request, state, document)
@@ -208,6 +211,7 @@ def note_waiting_runs(state: ClusterState, job: Job | None, spec: JobSpec, chang
 
 
 def _differences(
+    request: web.Request,
     state: ClusterState,
     specs: dict[str, JobSpec],
     former_keys: dict[str, str],
@@ -223,7 +227,7 @@ def _differences(
             returns = returning_job(state, spec.definition, now_ms, is_file=is_file) is not None
             yield {"job": key, "action": "create", "returns": True} if returns else {"job": key, "action": "create"}
             continue
-        change = difference(job, spec, now_ms, is_file=is_file)
+        change = difference(request, job, spec, now_ms, is_file=is_file)
         if job.key != key:
             change["moved_from"] = job.key
         yield change
@@ -233,7 +237,7 @@ def _differences(
             yield deletion(state, job)
 
 
-def difference(job: Job, spec: JobSpec, now_ms: int, *, is_file: bool = False) -> api.Change:
+def difference(request: web.Request, job: Job, spec: JobSpec, now_ms: int, *, is_file: bool = False) -> api.Change:
     """Return how `spec` changes an existing job: the action, and the old and new value of each changed key.
 
     A value is None if the key is missing.
@@ -245,6 +249,8 @@ def difference(job: Job, spec: JobSpec, now_ms: int, *, is_file: bool = False) -
         pause = pause_after_file(job, spec.paused, spec.status, now_ms)
         paused = pause is not None
     before, after = render_job(job.definition, paused=job.paused), render_job(spec.definition, paused=paused)
+    if hides_values(request, job.definition.namespace):
+        before, after = hidden_pair(before, after)
     if pause is not None:
         was_by_hand = is_file and is_exported_as_paused_by_hand(job)
         is_by_hand = was_by_hand or (is_file and spec.status is not None and spec.status.is_paused_by_hand)

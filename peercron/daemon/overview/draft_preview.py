@@ -30,11 +30,11 @@ _DAY_MS: Final = 86_400_000
 
 
 async def draft_details(
-    state: ClusterState, spec: JobSpec, job: Job | None, now_ms: int, timezone: str | None
+    state: ClusterState, spec: JobSpec, job: Job | None, now_ms: int, timezone: str | None, *, hides_values: bool
 ) -> Draft:
     """Return the details of a draft. `job`: the job that it replaces, or None if it is new."""
     definition, paused = spec.definition, bool(spec.paused)
-    changed = difference(job.definition if job is not None else None, definition)
+    changed = difference(job.definition if job is not None else None, definition, hides_values=hides_values)
     details: Draft = {
         "definition": render_job(definition, paused=paused),
         "toml": to_toml(render_document([(definition, paused)])),

@@ -10,6 +10,7 @@ from peercron.core.model.task_kinds import ApplicationTask, CommandTask
 from peercron.core.model.triggers import CronTrigger, EventTrigger, EveryTrigger, HookTrigger, QueueTrigger
 from peercron.core.schedule.in_words import trigger_in_words
 from peercron.daemon.overview.job_summaries import task_text
+from peercron.system.redaction.credentials import without_passwords
 from peercron.units import format_duration
 
 #: The searched texts of at most this many jobs are kept, because a page searches again after each key.
@@ -68,4 +69,4 @@ def _searched_text(definition: Definition) -> str:
         parts += (trigger_in_words(trigger), format_duration(trigger.every_ms))
     else:
         parts.append("webhook" if isinstance(trigger, HookTrigger) else trigger_in_words(trigger))
-    return " ".join(parts).lower()
+    return " ".join(map(without_passwords, parts)).lower()

@@ -16,8 +16,9 @@ from peercron.core.schedule.in_words import schedule_in_words
 from peercron.daemon.overview.conditions import Unwell, conditions_of, last_error_line
 from peercron.daemon.overview.next_slots import next_slot_of
 from peercron.formats.api import overview as api
+from peercron.formats.jobspec.hidden_values import with_hidden_passwords
 from peercron.formats.jobspec.triggers import render_trigger
-from peercron.system.redaction.credentials import shown_address
+from peercron.system.redaction.credentials import shown_address, without_passwords
 from peercron.system.shell.scripts import script_summary
 from peercron.views.backlogs import backlog_of
 from peercron.views.json_rows import instant, pause_view
@@ -70,7 +71,7 @@ def summary_of(state: ClusterState, job: Job, now_ms: int, unwell: Unwell, slots
 def _settings(job: Job) -> api.JobSettings:
     definition = job.definition
     when = {key: value for key, value in render_trigger(definition.trigger).items() if key in WHEN}
-    settings = cast("api.JobSettings", when)
+    settings = cast("api.JobSettings", with_hidden_passwords(when) if "on" in when else when)
     if isinstance(definition.task, ApplicationTask):
         settings["application"] = {"schedule": definition.task.schedule}
     if definition.after:
@@ -101,7 +102,7 @@ def task_text(task: Task) -> str:
         text = f"{task.method} {f'(URL from {place.source} {place.value})' if place else shown_address(task.url)}"
     else:
         text = task.target if isinstance(task, ClassTask) else f"tcp {task.host}:{task.port}"
-    return _clipped(text, TASK_CHARACTERS_MAX)
+    return _clipped(without_passwords(text), TASK_CHARACTERS_MAX)
 
 
 def _clipped(text: str, characters_max: int) -> str:

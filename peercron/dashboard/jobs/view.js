@@ -122,8 +122,10 @@ function header({ total, matched }) {
   const { namespace } = choices().filter;
   const save = () =>
     act(async () => {
-      download(`${namespace || "jobs"}.toml`, await readText(`/v1/export${query({ format: "toml", namespace })}`));
-      return namespace ? `Exported the jobs of ${namespace}` : "Exported all jobs";
+      const toml = await readText(`/v1/export${query({ format: "toml", namespace })}`);
+      download(`${namespace || "jobs"}.toml`, toml);
+      const lack = toml.includes("<hidden>") ? ", without the values that need the scope jobs" : "";
+      return `Exported ${namespace ? `the jobs of ${namespace}` : "all jobs"}${lack}`;
     });
   const count = namespace || matched === total ? numberText(matched) : `${numberText(matched)} of ${numberText(total)}`;
   return head({

@@ -65,7 +65,7 @@ _BACKFILL: Final = "/v1/backfills/{id:[^:]+}"
 _ID: Final = {"id": text("id of a backfill; its slash may be sent as / or as %2F", minLength=1)}
 
 LIST: Final = Endpoint[BackfillsQuery, BackfillList](
-    "listBackfills", "GET", "/v1/backfills", Scope.READ, Access.LIST, reads=Reads.BLOCKING
+    "listBackfills", "GET", "/v1/backfills", Scope.READ, Access.LIST, reads=Reads.BLOCKING, extra_errors=(404,)
 )
 GET: Final = Endpoint[NoQuery, BackfillView](
     "getBackfill", "GET", _BACKFILL, Scope.READ, Access.ID, reads=Reads.BLOCKING, path_parameters=_ID

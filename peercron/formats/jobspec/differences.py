@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from peercron.core.model.jobs import Definition
+from peercron.formats.jobspec.hidden_values import hidden_pair
 from peercron.formats.jobspec.jobs_toml import key_to_toml, value_to_toml
 from peercron.formats.jobspec.line_diffs import OMITTED, hunks, script_diff
 from peercron.formats.jobspec.render import render_job
@@ -51,9 +52,11 @@ class Difference(NamedTuple):
     lines: list[str]
 
 
-def difference(before: Definition | None, after: Definition) -> Difference:
+def difference(before: Definition | None, after: Definition, *, hides_values: bool = False) -> Difference:
     """Compare two definitions. If `before` is None, the job is new."""
     old, new = render_job(before) if before is not None else {}, render_job(after)
+    if hides_values:
+        old, new = hidden_pair(old, new)
     keys = [key for key in new | old if old.get(key) != new.get(key)]
     lines = [without_passwords(line) for line in _diff(old, new)]
     if before is None:

@@ -22,6 +22,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.first_use import dataclass, lazy_pattern
 from peercron.formats.jobspec.conversion import convert, join_path, unknown_keys
 from peercron.formats.jobspec.health_checks import read_checks
+from peercron.formats.jobspec.hidden_values import PLACEHOLDER_FLAW, keys_with_placeholders
 from peercron.formats.jobspec.lost_defaults import notes_on_lost_keys
 from peercron.formats.jobspec.modes import read_mode, with_implied_mode
 from peercron.formats.jobspec.params import overridden, without_required
@@ -178,6 +179,8 @@ def read_job(table: object, *, path: str = "", owner: str = "", may_move: bool =
     job, problems.found = convert(with_implied_mode(table), JobTable, path)
     if job is None:
         raise ConfigError(problems.found)
+    for key in keys_with_placeholders(table):
+        problems(key, PLACEHOLDER_FLAW)
     definition, status = _definition(job, owner, problems), read_status(job, problems)
     moved_from = read_moved_from(job, problems, may_move=may_move)
     if not problems.found and (problem := words(flaw(definition) or flaw_of_defaults(definition))):

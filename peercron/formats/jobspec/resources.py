@@ -19,6 +19,7 @@ from peercron.core.validation.resources import flaw_of_resource
 from peercron.errors import ConfigError, Problem
 from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.conversion import convert, join_path
+from peercron.formats.jobspec.hidden_values import PLACEHOLDER_FLAW, keys_with_placeholders
 from peercron.formats.jobspec.inner_tables import Table
 from peercron.formats.jobspec.keys import Key
 from peercron.formats.jobspec.problems import AddProblem
@@ -261,6 +262,8 @@ def _flaws_of_channel(entry: ChannelEntry) -> Iterator[tuple[str, str]]:
 
 def _flaw_of_target(kind: ChannelKind, target: str) -> str:
     """Return what is wrong with a channel's target (mail addresses or a URL), or "" if the target is valid."""
+    if list(keys_with_placeholders(target)):
+        return PLACEHOLDER_FLAW
     if kind is ChannelKind.MAIL:
         wrong = invalid_address(target)
         return f"{wrong!r:.80} is not an address like ops@example.org" if wrong is not None else ""
@@ -268,7 +271,7 @@ def _flaw_of_target(kind: ChannelKind, target: str) -> str:
         if not _URL.match(target):
             return f"must be a URL that begins with http:// or https://, not {shown_address(target)!r:.80}"
         if _PASSWORD.match(target):
-            return "must not have a password, because everyone with read access can see it"
+            return "must not have a password; put such a URL into a file on each node, and set `file` (--file)"
     return ""
 
 

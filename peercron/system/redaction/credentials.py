@@ -24,13 +24,13 @@ def has_ending(token: str) -> bool:
     return _WITH_ENDING.match(token) is not None
 
 
-def without_passwords(text: str) -> str:
+def without_passwords(text: str, placeholder: str = "***") -> str:
     """Replace the password of each URL in a text.
 
     >>> without_passwords("cannot reach https://ann:p@ss@db:8400/a@b or http://db:80/@ann")
     'cannot reach https://ann:***@db:8400/a@b or http://db:80/@ann'
     """
-    return _IN_URL.sub(r"\1***@", text) if "@" in text else text
+    return _IN_URL.sub(rf"\1{placeholder}@", text) if "@" in text else text
 
 
 def shown_address(address: str) -> str:

@@ -21,10 +21,12 @@ from peercron.daemon.http.job_file_resources import (
     used_resources,
 )
 from peercron.daemon.http.response import encoded_list, json_response
-from peercron.daemon.http.routes.jobs.jobs import chosen_jobs, find_job
+from peercron.daemon.http.rights import hides_values
+from peercron.daemon.http.routes.jobs.jobs import chosen_jobs, find_job, shown_job
 from peercron.daemon.http.visible_node import check_readable, fresh_visible_state, readable_key
 from peercron.formats.api import jobs_toml as api
 from peercron.formats.api.jobs_toml import TOML
+from peercron.formats.jobspec.hidden_values import with_hidden_passwords
 from peercron.formats.jobspec.jobs_toml import to_toml
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_head, render_job
@@ -43,6 +45,8 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     The file also has the calendars, pools and channels. ?namespace=, ?owner= and ?tag= select jobs, with those that
     they use. These have `if_missing`, unless they belong to the ?owner=. That filter alone also selects the owner's
     unused ones. ?name= selects one job alone. ?format=toml returns TOML instead of JSON.
+
+    Without the scope `jobs`, the file has `<hidden>` for values that may be secret, and `apply` refuses these.
     """
     state = await fresh_visible_state(request)
     check_readable(request, query.namespace)
@@ -59,10 +63,10 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     if is_subset and len(await chosen_jobs(state, None, head["owner"], None)) > len(jobs):
         del head["owner"]  # with it, --prune would delete the owner's other jobs
     sections = {
-        key: (_exported_resource(each, query, head.get("owner", "")) for each in entries)
+        key: (_exported_resource(request, each, query, head.get("owner", "")) for each in entries)
         for key, entries in by_section(resources).items()
     }
-    tables = (_exported(state, job, head.get("owner", "")) for job in jobs)
+    tables = (shown_job(request, job, _exported(state, job, head.get("owner", ""))) for job in jobs)
     if query.format == "toml" or ("format" not in request.query and TOML in request.headers.get("Accept", "")):
         entries = ({key: [table]} for key, each in {**sections, "jobs": tables}.items() for table in each)
         texts = await list_cooperatively(map(to_toml, entries))
@@ -88,13 +92,14 @@ async def _chosen_resources(resources: list[Resource], jobs: list[Job], query: a
     return [chosen[key] for each in resources if (key := (type(each), each.name)) in chosen]
 
 
-def _exported_resource(resource: Resource, query: api.ExportQuery, owner: str) -> dict[str, Any]:
+def _exported_resource(request: web.Request, resource: Resource, query: api.ExportQuery, owner: str) -> dict[str, Any]:
     """Return the TOML table of a resource. In a filtered export, the table gets `if_missing`.
 
     The resources of the exported owner do not, because the owner's edits to the export must take effect.
     """
     is_own = bool(query.owner) and resource.owner == query.owner
-    return render_resource(resource, owner) | ({"if_missing": True} if _is_filtered(query) and not is_own else {})
+    table = render_resource(resource, owner) | ({"if_missing": True} if _is_filtered(query) and not is_own else {})
+    return with_hidden_passwords(table) if hides_values(request) else table
 
 
 def _exported(state: ClusterState, job: Job, owner: str) -> dict[str, Any]:

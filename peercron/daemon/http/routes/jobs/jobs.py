@@ -46,6 +46,7 @@ from peercron.daemon.http.request_parameters import (
     own_key,
 )
 from peercron.daemon.http.response import encoded_list, revision_etag
+from peercron.daemon.http.rights import hides_values
 from peercron.daemon.http.routes.jobs.runs import started_run
 from peercron.daemon.http.routes.monitoring.status import end_of_pause
 from peercron.daemon.http.short_names import fresh_own_spec, own_document, own_job
@@ -65,6 +66,7 @@ from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.parameters import instant_ms
 from peercron.formats.api.runs import RunList, StartedRun
 from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
+from peercron.formats.jobspec.hidden_values import hidden
 from peercron.formats.jobspec.params import as_patch, read_params, with_declarations_apart
 from peercron.formats.jobspec.parse import JobSpec, read_job
 from peercron.formats.jobspec.references import with_references_apart
@@ -88,6 +90,11 @@ def find_job(state: ClusterState, key: str) -> Job:
     if uid is None:
         raise JobNotFound(key)
     return state.jobs[uid]
+
+
+def shown_job(request: web.Request, job: Job, table: dict[str, Any]) -> dict[str, Any]:
+    """Return a rendered definition of the job as the sender may see it."""
+    return hidden(table) if hides_values(request, job.definition.namespace) else table
 
 
 async def chosen_jobs(state: ClusterState, namespace: str | None, owner: str | None, tag: str | None) -> list[Job]:
@@ -128,7 +135,11 @@ async def list_jobs(request: web.Request, query: api.JobsQuery) -> api.JobList:
 
 @serves(api.GET)
 async def get_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
-    """Read a job: its definition as in jobs.toml, and its current state."""
+    """Read a job: its definition as in jobs.toml, and its current state.
+
+    Without the scope `jobs` in its namespace, `<hidden>` stands for each text in `env`, `http.headers` and `ping`, and
+    for the password of each URL. That holds for all routes. A definition with this placeholder is refused.
+    """
     job = find_job(node_of(request).state, job_key(request))
     return Reply(_job_view_in_words(request, job), headers=revision_etag(job.revision))
 
@@ -149,15 +160,16 @@ def _job_view_with_next_slot(request: web.Request, job: Job) -> api.JobView:
 
     For a job that runs without a leader, the state has no next slot, so this node computes it from its own clock.
     """
-    view = job_view(node_of(request).state, job)
+    view = _job_view(request, node_of(request).state, job)
     if is_leaderless(job.definition):
         view["next"] = json_rows.instant(next_slot_of(node_of(request).state, job, request.app[CLOCK].wall_ms()))
     return view
 
 
-def job_view(state: ClusterState, job: Job) -> api.JobView:
+def _job_view(request: web.Request, state: ClusterState, job: Job) -> api.JobView:
     """Return the JSON of a job from the replicated state: definition, status, and the outcome of the last slot."""
-    return json_rows.job_view(state, job, cast("api.JobDefinition", with_references_apart(render_job(job.definition))))
+    table = shown_job(request, job, render_job(job.definition))
+    return json_rows.job_view(state, job, cast("api.JobDefinition", with_references_apart(table)))
 
 
 @serves(api.EXPLAIN)
@@ -349,7 +361,10 @@ async def _saved_job(
     """Return the response to a change of a definition. `located`: it has the header Location."""
     state = visible_node(request).state
     job = find_job(state, key)
-    view, about = job_view(state, job), preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new)
+    view, about = (
+        _job_view(request, state, job),
+        preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new),
+    )
     if "in_words" in about:
         view["in_words"] = about["in_words"]
     etag = revision_etag(job.revision)  # the job may change during the wait
@@ -419,7 +434,7 @@ async def _change_job(request: web.Request, command: Command) -> api.JobView:
     """Commit a command, and return the job."""
     await commit(request, command)
     state = node_of(request).state
-    return job_view(state, find_job(state, job_key(request)))
+    return _job_view(request, state, find_job(state, job_key(request)))
 
 
 # Routes that list slots, runs and outcomes.

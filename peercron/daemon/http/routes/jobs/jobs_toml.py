@@ -41,7 +41,7 @@ from peercron.daemon.http.request_parameters import (
     fresh_state,
     own_key,
 )
-from peercron.daemon.http.rights import require, rights_of
+from peercron.daemon.http.rights import hides_values, require, rights_of
 from peercron.daemon.http.routes.jobs.jobs import as_new_job
 from peercron.daemon.http.short_names import own_document, own_spec
 from peercron.daemon.http.visible_node import visible_node
@@ -65,6 +65,8 @@ FILE_BYTES_MAX = 32 * 1024 * 1024
 @serves(api.PLAN)
 async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     """Show what `apply` would do with the same body, without changing anything. Reports the same errors as `apply`.
+
+    A caller without the scope `jobs` learns which hidden values differ, but not the values.
 
     With ?draft=1, the file has one job, which is compared with the job that ?replaces= names.
     """
@@ -113,13 +115,14 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     if detail := objection(state, command):
         raise Refused("unsupported", with_missing_members(state, words(detail)))
     now_ms, uid = request.app[CLOCK].wall_ms(), job.uid if job is not None else ""
-    change = difference(job, spec, now_ms) if job is not None else api.Change(job=spec.key, action="create")
+    change = difference(request, job, spec, now_ms) if job is not None else api.Change(job=spec.key, action="create")
     previewed: api.Preview = change
     previewed.update(
         preview(visible_node(request).state, spec.definition, now_ms, uid, new=job is None, runs=DRAFT_RUNS_SHOWN)
     )
     detailed: api.Draft = change
-    detailed.update(await draft_details(state, spec, job, now_ms, query.timezone))
+    hides = job is not None and hides_values(request, job.definition.namespace)
+    detailed.update(await draft_details(state, spec, job, now_ms, query.timezone, hides_values=hides))
     note_waiting_runs(state, job, spec, change)
     on_concurrency = notes_on_concurrency(visible_node(request).state, [spec]).values()
     if more := [*on_concurrency, *notes_on_user(spec.definition, node_of(request).status()), *spec.notes]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, cast
+from typing import cast
 
 from aiohttp import web
 
@@ -22,7 +22,8 @@ from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.preconditions import expected_revision
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list, revision_etag
-from peercron.daemon.http.routes.jobs.jobs import find_job, job_key
+from peercron.daemon.http.rights import hides_values
+from peercron.daemon.http.routes.jobs.jobs import find_job, job_key, shown_job
 from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.job_preview import preview
 from peercron.errors import Refused
@@ -30,11 +31,11 @@ from peercron.formats.api import revisions as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.jobs import JobDefinition
 from peercron.formats.jobspec.differences import difference
+from peercron.formats.jobspec.hidden_values import with_hidden_passwords
 from peercron.formats.jobspec.jobs_toml import to_toml
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_document, render_job
 from peercron.node.history.revisions import RunCounts, count_runs_by_revision
-from peercron.system.redaction.credentials import without_passwords
 from peercron.views.json_rows import instant
 
 
@@ -46,7 +47,7 @@ async def list_revisions(request: web.Request, _: NoQuery) -> api.RevisionList:
     revisions = revisions_of(state, job)
     pairs = list(zip((None, *revisions), revisions, strict=False))
     counts = await _run_counts(request, job)
-    views = (_revision_view(job, before, revision, counts) for before, revision in reversed(pairs))
+    views = (_revision_view(request, job, before, revision, counts) for before, revision in reversed(pairs))
     return {"job": job.key, "revision": job.revision, "revisions": await encoded_list(views)}
 
 
@@ -59,13 +60,16 @@ async def get_revision(request: web.Request, _: NoQuery) -> api.RevisionWithDefi
         raise Refused("not_found", f"job {job.key} has no revision {text!r:.80}: its revisions have numbers from 1")
     revision = _kept_revision(state, job, int(text))
     before = find_revision(state, job, revision.number - 1)
-    table = _with_hidden_passwords(with_references_apart(render_job(revision.definition)))
+    # A user who has moved a password into a secret does not expect it in an old revision.
+    document = with_hidden_passwords(render_document([(revision.definition, False)]))
+    document["jobs"] = [shown_job(request, job, each) for each in document["jobs"]]
+    table = with_references_apart(shown_job(request, job, with_hidden_passwords(render_job(revision.definition))))
     return {
         "job": job.key,
         "name": table.pop("name"),
-        **_revision_view(job, before, revision, await _run_counts(request, job)),
+        **_revision_view(request, job, before, revision, await _run_counts(request, job)),
         "definition": cast("JobDefinition", table),
-        "toml": to_toml(_with_hidden_passwords(render_document([(revision.definition, False)]))),
+        "toml": to_toml(document),
     }
 
 
@@ -76,7 +80,12 @@ async def compare_revisions(request: web.Request, query: api.CompareQuery) -> ap
     job = find_job(state, job_key(request))
     after = _kept_revision(state, job, query.to or job.revision_number)
     before = _kept_revision(state, job, query.from_ or after.number - 1)
-    return {"job": job.key, "from": before.number, "to": after.number, **_changes(before.definition, after.definition)}
+    return {
+        "job": job.key,
+        "from": before.number,
+        "to": after.number,
+        **_changes(request, job, before.definition, after.definition),
+    }
 
 
 @serves(api.ROLL_BACK)
@@ -109,7 +118,7 @@ def _planned_rollback(request: web.Request, state: ClusterState, command: RollBa
         "revision": job.revision,
         "revision_number": job.revision_number + changed,
         "changed": changed,
-        **_changes(job.definition, definition),
+        **_changes(request, job, job.definition, definition),
         "notes": _notes(request, job, definition),
     }
 
@@ -128,7 +137,7 @@ def _finished_rollback(request: web.Request, command: RollBackJob, index: int, *
         "revision": made.index,
         "revision_number": made.number,
         "changed": is_new,
-        **_changes(before.definition, made.definition),
+        **_changes(request, job, before.definition, made.definition),
         "notes": _notes(request, job, made.definition),
     }
 
@@ -156,13 +165,13 @@ async def _run_counts(request: web.Request, job: Job) -> dict[int, RunCounts] | 
 
 
 def _revision_view(
-    job: Job, before: Revision | None, revision: Revision, counts: dict[int, RunCounts] | None
+    request: web.Request, job: Job, before: Revision | None, revision: Revision, counts: dict[int, RunCounts] | None
 ) -> api.RevisionView:
     change = change_of(job, revision)
     if before is not None:
-        changes = _changes(before.definition, revision.definition)
+        changes = _changes(request, job, before.definition, revision.definition)
     elif change.number == 1 and change.at_ms is not None:
-        changes = _changes(None, revision.definition)
+        changes = _changes(request, job, None, revision.definition)
     else:
         changes = {"summary": "Oldest kept revision", "keys": [], "diff": []}
     view: api.RevisionView = {
@@ -182,15 +191,6 @@ def _revision_view(
     return view
 
 
-def _changes(before: Definition | None, after: Definition) -> api.Difference:
-    found = difference(before, after)
+def _changes(request: web.Request, job: Job, before: Definition | None, after: Definition) -> api.Difference:
+    found = difference(before, after, hides_values=hides_values(request, job.definition.namespace))
     return {"summary": found.summary, "keys": found.keys, "diff": found.lines}
-
-
-def _with_hidden_passwords(value: Any) -> Any:
-    """Hide the passwords of URLs. A user who has moved one into a secret does not expect it in an old revision."""
-    if isinstance(value, dict):
-        return {key: _with_hidden_passwords(each) for key, each in value.items()}
-    if isinstance(value, list):
-        return [_with_hidden_passwords(each) for each in value]
-    return without_passwords(value) if isinstance(value, str) else value

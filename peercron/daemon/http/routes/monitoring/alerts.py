@@ -27,11 +27,12 @@ from peercron.daemon.http.polled_results import current_problems
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list
-from peercron.daemon.http.rights import lacks, own_namespace, rights_of
+from peercron.daemon.http.rights import hides_values, lacks, own_namespace, rights_of
 from peercron.daemon.http.visible_node import fresh_visible_state, visible_node
 from peercron.formats.api import alerts as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
+from peercron.formats.jobspec.hidden_values import with_hidden_passwords
 from peercron.formats.jobspec.references import render_reference
 from peercron.formats.jobspec.resources import ChannelEntry, read_channel
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
@@ -125,7 +126,7 @@ async def route_alerts(request: web.Request, body: api.ChannelNamesBody) -> api.
 async def list_channels(request: web.Request, _: NoQuery) -> api.ChannelList:
     """List the channels, and whether they work."""
     state = await fresh_visible_state(request)
-    return {"channels": [_channel_view(state, name, state.channels[name]) for name in sorted(state.channels)]}
+    return {"channels": [_channel_view(request, state, name, state.channels[name]) for name in sorted(state.channels)]}
 
 
 @serves(api.PUT_CHANNEL)
@@ -146,7 +147,7 @@ async def put_channel(request: web.Request, body: api.ChannelBody) -> api.Channe
     channel = state.channels.get(name) or Channel(  # it may be deleted
         kind, body.target, body.file, digest=body.digest, quiet=body.quiet, timezone=body.timezone, token=token
     )
-    return _channel_view(state, name, channel)
+    return _channel_view(request, state, name, channel)
 
 
 @serves(api.DELETE_CHANNEL)
@@ -218,7 +219,7 @@ def _problem_view(state: ClusterState, problem: ListedProblem, since_ms: int) ->
     return view
 
 
-def _channel_view(state: ClusterState, name: str, channel: Channel) -> api.ChannelView:
+def _channel_view(request: web.Request, state: ClusterState, name: str, channel: Channel) -> api.ChannelView:
     waiting, sight = state.notices.get(name, {}).values(), sight_of(state)
     if not sight.is_whole:  # an error may quote the target
         why = "an administrator sees why in `peercron channel list`"
@@ -227,7 +228,7 @@ def _channel_view(state: ClusterState, name: str, channel: Channel) -> api.Chann
     return {
         "name": name,
         "kind": channel.kind.value,
-        "target": channel.target,
+        "target": with_hidden_passwords(channel.target) if hides_values(request) else channel.target,
         "file": channel.file,
         "digest": channel.digest,
         "quiet": channel.quiet,

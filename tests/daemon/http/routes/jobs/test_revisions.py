@@ -58,8 +58,8 @@ async def test_any_two_revisions_are_compared_and_one_is_read(site: Site) -> Non
 async def test_a_password_that_was_taken_out_of_a_job_is_hidden_but_restored(site: Site) -> None:
     await site.put_job(shell="curl https://ann:hunter2@db/")
     await site.put_job()
-    for path in ("/revisions", "/revisions/1", "/diff"):
-        assert "ann:***@db" in (text := (await site.get(JOB + path)).text)
+    for path, mask in (("/revisions", "***"), ("/revisions/1", "<hidden>"), ("/diff", "***")):
+        assert f"ann:{mask}@db" in (text := (await site.get(JOB + path)).text)
         assert "hunter2" not in text
     await site.ask("POST", f"{JOB}:rollback")
     assert "hunter2" in (await site.get(JOB)).json["shell"]
