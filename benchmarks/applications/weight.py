@@ -1,6 +1,6 @@
 """Measures what a lone node costs at its start and while it is idle, beside another release.
 
-    python -m zipfile -e tests/upgrade/releases/peercron-0.6.0-py3-none-any.whl ../release
+    python -m zipfile -e tests/upgrade/releases/peercron-0.7.0-py3-none-any.whl ../release
     python -m benchmarks.applications.weight ../release      # about three minutes; needs pip install '.[bench]'
 
 first job  The application of `benchmarks.applications.footprint` with one worker: the processor time of all its

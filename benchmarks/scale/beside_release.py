@@ -1,6 +1,6 @@
 """Measures this checkout beside another one in one run, and prints the ratios.
 
-    python -m zipfile -e tests/upgrade/releases/peercron-0.6.0-py3-none-any.whl ../release
+    python -m zipfile -e tests/upgrade/releases/peercron-0.7.0-py3-none-any.whl ../release
     python -m benchmarks.scale.beside_release ../release --only idle --only burst
 
 idle       Processor time and memory of three voters without workers and TLS. Both clusters run at the same time.

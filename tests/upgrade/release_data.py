@@ -145,6 +145,7 @@ def summary_of(state: ClusterState) -> dict[str, Any]:
         **(_summary_of_level_4(state) if state.level >= 4 else {}),
         **(_summary_of_level_5(state) if state.level >= 5 else {}),
         **(_summary_of_level_6(state) if state.level >= 6 else {}),
+        **(_summary_of_level_7(state) if state.level >= 7 else {}),
     }
 
 
@@ -184,4 +185,16 @@ def _summary_of_level_6(state: ClusterState) -> dict[str, Any]:
         "elements": [list(run.elements) for run in recent_runs(state) if run.elements],
         "moved_queues": {key: queue.moved_to for key, queue in state.queues.items() if queue.moved_to},
         "left_out_slots": [len(row.left_out) for row in state.backfills.values()],
+    }
+
+
+def _summary_of_level_7(state: ClusterState) -> dict[str, Any]:
+    return {
+        "seen_files": list(state.seen_files),
+        "lost_through_ms": state.lost_through_ms,
+        "unrepaired_flows": {job: list(flows) for job, flows in state.unrepaired_flows.items()},
+        "ended_namespaces": {name: ended.is_purged for name, ended in state.ended_namespaces.items()},
+        "parameters": {job.key: list(job.parameters) for job in state.jobs.values() if job.parameters},
+        "linked_owners": {job.key: list(job.linked_owners) for job in state.jobs.values() if job.linked_owners},
+        "default_per_node": {job.key: job.default_per_node for job in state.jobs.values() if job.default_per_node},
     }

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from peercron.core.feature_level import LEVEL
 from tests.e2e.processes import PEERCRON, Cluster, running, wait_for
 from tests.e2e.worker_processes import fleet_in, wait_connected
 from tests.upgrade.releases import WITH_WHEEL
@@ -45,7 +46,7 @@ def test_each_member_runs_it_during_the_upgrade_and_after_it(tmp_path: Path, env
         old.stop()
         old.command = upgraded
         old.spawn()
-        wait_for(lambda: new.status().get("level") == 7, "level 7")
+        wait_for(lambda: new.status().get("level") == LEVEL, "the level of this version")
         cluster.request("POST", "/v1/apply", file)
         assert (new.get("/v1/jobs/sliced")["schedule"], planned()) == (WRAPPING, ["unchanged"])
         for mark in marks:

@@ -98,10 +98,13 @@ def fill(cluster: Cluster, workers: dict[str, Node]) -> None:
     wait_for(lambda: outcomes(cluster, "fails", "failed") > 2, "runs that fail")
     wait_for(lambda: outcomes(cluster, "slow", "timed_out") > 1, "runs that take too long")
     wait_for(lambda: outcomes(cluster, "long", "skipped") > 2, "slots that are skipped")
+    restore_over_lost_time(cluster)
     cluster.request("POST", "/v1/jobs/by-hand:run")
     cluster.request("DELETE", "/v1/jobs/gone")
     for n in range(12):
         cluster.request("PUT", f"/v1/state/config/k{n}", bytes(range(n, 200)) * 10)
+    # Only a file that appears after the first probe starts the job, so `use_level_7` creates it much later.
+    cluster.add_job({"name": "inbox", "on": {"file": str(cluster.folder / "orders.csv")}, "shell": "true"})
     use_level_2(cluster)
     use_level_3(cluster)
     add_and_remove_member(cluster)
@@ -113,6 +116,7 @@ def fill(cluster: Cluster, workers: dict[str, Node]) -> None:
     use_level_5(cluster)
     use_workers(cluster, workers)
     use_level_6(cluster)
+    use_level_7(cluster)
     wait_for(lambda: all(list(node.data_dir.rglob("snapshot-*.pcs")) for node in cluster.nodes), "snapshots")
 
     for job in JOBS:
@@ -133,6 +137,7 @@ def fill(cluster: Cluster, workers: dict[str, Node]) -> None:
     use_scheduler(cluster)
     change_level_5(cluster)
     change_level_6(cluster)
+    change_level_7(cluster)
     for node in cluster.nodes:
         cluster.request("PUT", f"/v1/state/config/{node.name}", node.name.encode())
         for request in REFUSED:
@@ -414,6 +419,63 @@ def change_level_6(cluster: Cluster) -> None:
     edited = jobs["edited"] | {"schedule": "0 3 29 2 *"}  # the leader then reviews its backfill
     cluster.request("POST", "/v1/apply", {"owner": LEVEL_6_FILE["owner"], "jobs": [edited, jobs["returns"]]})
     wait_until_idle(cluster)
+
+
+def restore_over_lost_time(cluster: Cluster) -> None:
+    """Restore a snapshot after which runs have succeeded."""
+    snapshot, before = cluster.request("GET", "/v1/snapshot"), outcomes(cluster, "beat", "succeeded")
+    wait_for(lambda: outcomes(cluster, "beat", "succeeded") > before + 2, "runs after the snapshot")
+    cluster.request("PUT", "/v1/snapshot?force=true", snapshot)
+    cluster.wait_ready()
+
+
+#: A job file with a range that wraps around, and a flow without a schedule that fails.
+LEVEL_7_FILE: dict[str, Any] = {
+    "owner": "bank/old.git",
+    "jobs": [
+        {"name": "night-shift", "schedule": "0 22-2 29 2 *", "shell": "true"},
+        {"name": "order", "params": {"id": "0"}, "shell": "true"},
+        {"name": "ship", "after": ["order"], "shell": "exit 1"},
+    ],
+}
+#: The import of an application's worker. It declares parameters, and a limit for the parts of a step.
+LEVEL_7_IMPORT: dict[str, Any] = {
+    "module": "mall",
+    "jobs": [
+        {"name": "pages", "class": "mall:pages"},
+        {
+            "name": "render",
+            "class": "mall:render",
+            "after": ["pages"],
+            "for_each": {"step": "pages", "result": "pages", "param": "page"},
+        },
+    ],
+    "parameters": {"mall:pages": ["site"], "mall:render": ["page"]},
+}
+
+
+def use_level_7(cluster: Cluster) -> None:
+    """Use most features that came with feature level 7. Two flows stay unrepaired."""
+    cluster.request("POST", "/v1/apply", LEVEL_7_FILE)
+    for order in ("1", "2"):
+        cluster.request("POST", "/v1/jobs/order:run", {"params": {"id": order}})
+        wait_for(lambda order=order: outcomes(cluster, "ship", "failed") == int(order), "the flow to fail")
+    (cluster.folder / "orders.csv").touch()
+    wait_for(lambda: ended(cluster, "inbox"), "the run for the file to end")
+    token = {"name": "mall", "scopes": ["worker"], "group": "mall", "namespace": "mall"}
+    headers = {"Authorization": f"Bearer {cluster.request('POST', '/v1/tokens', token)['token']}"}
+    status, body = cluster.leader().request("POST", "/v1/workers:import", LEVEL_7_IMPORT, headers=headers)
+    assert status == 200, body
+    cluster.request("PUT", "/v1/namespaces/purged", {"workers": ["former"]})
+    cluster.request("PUT", "/v1/state/purged/k", b"v")
+
+
+def change_level_7(cluster: Cluster) -> None:
+    """Send the commands that came with feature level 7, so that the log has them after the snapshot."""
+    cluster.request("POST", f"/v1/flows/{quote(cluster.runs('order')[0]['id'], safe='')}:dismiss")
+    cluster.request("DELETE", "/v1/namespaces/purged?purge=true")
+    taken = {"owner": "bank/new.git", "jobs": LEVEL_7_FILE["jobs"][:1]}
+    cluster.request("POST", "/v1/apply?take_over=true", taken)
 
 
 def use_scheduler(cluster: Cluster) -> None:
