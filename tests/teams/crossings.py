@@ -245,6 +245,9 @@ def play_run_tokens(t: Team) -> None:
             t.is_refused(request(route), caller)
         t.is_refused(request("getJob", name=key), caller)
         t.finish(own, "succeeded")
+    own = t.run(t.job("-apart", user="nobody"))
+    t.is_refused(request("putKey", 1, namespace=t.home, key=t.name), t.attempt(own), says="shared_data")
+    t.finish(own, "succeeded")
 
 
 def play_personal_token(t: Team) -> None:
