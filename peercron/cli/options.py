@@ -118,6 +118,8 @@ class Options:
             urls = pins.given_urls(self.given_addresses, pins.pin_in(token), self.cacert)
         else:
             addresses, pin = _application_here()
+            if not addresses and (own := _connection_in_folder(self.timeout_s, token, self.cacert)) is not None:
+                return own
             if not addresses and (installed := _installed_node()) is not None:
                 return installed.connection(self.timeout_s, token, self.cacert)
             token = pins.or_pin(token, pin)
@@ -311,6 +313,24 @@ def _installed_node() -> InstalledNode | None:
     from peercron.cli.service.installed_node import installed_node
 
     return installed_node()
+
+
+def _connection_in_folder(timeout_s: float, token: str, cacert: str | None) -> Connection | None:
+    """Return a connection to the node that runs in the working directory. Its own user needs no token."""
+    if not os.environ.get("PEERCRON_DATA_DIR") and not os.path.exists("peercron-data"):
+        return None  # checked first, so that other commands start without these imports
+    from peercron.client import Connection, pins
+    from peercron.client.application import credential_in
+    from peercron.client.node_in_folder import node_in_folder
+
+    if (node := node_in_folder()) is None:
+        return None
+    is_root = not token and node.is_own
+
+    def credential() -> str:
+        return pins.or_pin(credential_in(node.folder) if is_root else token, node.record.pin)
+
+    return Connection(node.record.urls, timeout_s, credential, cacert or node.record.ca_file or None)
 
 
 def _application_here() -> tuple[tuple[str, ...], str]:

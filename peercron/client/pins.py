@@ -21,6 +21,7 @@ from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import PIN_MARK, split_pin
 from peercron.system.net.node_urls import node_url
+from peercron.system.net.tls.handshake_errors import is_without_tls
 from peercron.system.net.tls.pinned_authority import authorities_in, trusting_only
 from peercron.system.redaction.credentials import has_ending, shown_address
 
@@ -149,9 +150,3 @@ def pinned_reason(error: BaseException) -> str:
             change_setting("--tls-name").of("member"),
         )
     return reason_of(error)
-
-
-def is_without_tls(error: BaseException) -> bool:
-    """Return whether a handshake has failed because the server answers in plain text."""
-    cause = getattr(error, "os_error", error)  # aiohttp keeps the error of ssl in this attribute
-    return isinstance(cause, ssl.SSLError) and cause.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")

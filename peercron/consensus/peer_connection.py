@@ -32,7 +32,7 @@ class ConnectionOwner(Protocol):
     """The interface that a connection needs from the transport."""
 
     credentials: Credentials
-    refuses_other_users: bool
+    senders: frozenset[Sender] | None
 
     def opened(self, connection: PeerConnection) -> bool:
         """Register a new connection. Returns False if the transport is closing."""
@@ -158,8 +158,8 @@ class PeerConnection(asyncio.Protocol):
             self._socket.abort()
 
     def _check_user(self) -> None:
-        if self._owner.refuses_other_users and sender_of(self._socket) is Sender.OTHER_USER:
-            reason = "it runs as another user; give all nodes the same --secret-file to allow that"
+        if self._owner.senders is not None and sender_of(self._socket) not in self._owner.senders:
+            reason = "it runs as another user or on another host; give all nodes the same --secret-file to allow that"
             raise PeerRejected(advised(reason, change_setting("--secret-file")))
 
     def _write(self, data: bytes) -> None:

@@ -28,6 +28,7 @@ from peercron.system import periodic
 from peercron.system.background_tasks import start_task
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import join_address, split_address
+from peercron.system.net.local_users import Sender
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.net.tls.handshake_errors import tls_errors, tls_failure
 
@@ -87,7 +88,7 @@ class Transport:
             every node that belongs to no cluster yet is rejected.
         rng: random generator for the pauses between two attempts to connect.
         certificates: for TLS between members; None: no TLS.
-        refuses_other_users: reject processes of other users of this host. Without a secret, each could be a member.
+        senders: the only ones who may be peers, if there is no secret. None: the secret decides.
     """
 
     def __init__(
@@ -99,9 +100,9 @@ class Transport:
         admission: PeerAdmission | None = None,
         rng: random.Random | None = None,
         certificates: NodeCertificates | None = None,
-        refuses_other_users: bool = False,
+        senders: frozenset[Sender] | None = None,
     ) -> None:
-        self.credentials, self.refuses_other_users = credentials, refuses_other_users
+        self.credentials, self.senders = credentials, senders
         self._peers, self._listener, self._admission = dict(peers), listener, admission
         self._certificates = certificates
         self._hints: tuple[Address, ...] = ()

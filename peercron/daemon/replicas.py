@@ -14,7 +14,7 @@ from peercron.clock import SystemClock
 from peercron.core.model.members import VOTING, Role
 from peercron.core.service_steps import RECOVER, RESTART, advised
 from peercron.daemon.recovery import MAJORITY_LOST, RECOVERY_REQUESTED, SurvivingMember
-from peercron.errors import ConfigError, Problem
+from peercron.errors import ConfigError, DiskFull, Problem
 from peercron.node import Node
 from peercron.node.data_replacement import finish_replacement, is_being_replaced
 from peercron.node.injected_dependencies import NodeDependencies
@@ -26,6 +26,7 @@ from peercron.node.membership.successor import PREDECESSOR, as_successor
 from peercron.node.membership.survivors import Step, Survivor
 from peercron.node.open_data_dir import DISCARDING, discard_founding
 from peercron.system import periodic
+from peercron.system.config.kept_tls import keep_tls
 from peercron.system.config.settings import Settings
 from peercron.system.host.file_status import exists
 from peercron.system.net.tls.certificates import NodeCertificates
@@ -64,8 +65,19 @@ def prepare_data_dir(settings: Settings, dependencies: NodeDependencies) -> Sett
 
 
 async def enter_cluster(dependencies: NodeDependencies, certificates: NodeCertificates | None) -> Settings:
-    """Return the settings with which the node starts, once it is a member or a founder."""
+    """Return the settings with which the node starts, once it is a member or a founder.
+
+    Raises ClusterWithoutTls if the node must begin again, without TLS.
+    """
     given = dependencies.settings
+    with closing(dependencies.data_dir()) as data_dir:
+        try:
+            keep_tls(data_dir, given.tls)
+        except DiskFull:  # a member must start on a full disk too
+            if given.may_drop_tls:
+                raise
+    if given.may_drop_tls and not given.expect:
+        await look_at(given.peers, given, certificates)  # this founder may be late
     while True:
         settings = await find_cluster(given, dependencies, certificates) if given.expect else given
         with closing(dependencies.data_dir()) as data_dir:

@@ -25,6 +25,7 @@ from peercron.daemon.listening import Listeners, Port
 from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.long_turns import LongTurnLog
 from peercron.daemon.node_imports import is_lone
+from peercron.daemon.node_record import publish_record
 from peercron.daemon.own_address import next_address, wait_for_address, wait_for_late_address
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.daemon.recovery import DAMAGE
@@ -53,10 +54,11 @@ from peercron.execution.guardian_client.restart import GuardianNotStarted
 from peercron.node import Node, NodeApi
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.join import AddressLost
+from peercron.node.membership.non_member_requests import ClusterWithoutTls
 from peercron.node.membership.own_membership import FINAL
 from peercron.system.background_tasks import Tasks, start_task
 from peercron.system.config.own_service import own_steps, require_own_disk
-from peercron.system.config.settings import OPEN_HTTP, ReadSettings, Settings
+from peercron.system.config.settings import ReadSettings, Settings
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.open_files_limit import raise_soft_limit
 from peercron.system.linux import close_all_but, unshare_files
@@ -83,7 +85,7 @@ FIRST_TOKEN_S: Final = 10.0
 #: Pause between two tries to create the first token.
 FIRST_TOKEN_PAUSE_S: Final = 0.2
 #: With --first-token, a new node may find that its cluster already exists. It then waits this long for another node to
-#: create the first token. If the cluster still has no token, the node accepts requests without one.
+#: create the first token. If the cluster still has no token, the node stops requiring that one.
 FOUNDING_S: Final = 30.0
 #: With --expect, a founder exits if no leader is elected within this time after its start. At its next start it looks
 #: up the founders in DNS again, because some of them may have been replaced.
@@ -166,8 +168,7 @@ async def run_until_stopped(
         outcome = await _with_address(settings, process)
         if isinstance(outcome, Settings):
             for warning in outcome.warnings:
-                if warning.code != OPEN_HTTP:  # `_log_start` checks this later
-                    log.warning("settings", extra={"reason": warning.text})
+                log.warning("settings", extra={"reason": warning.text})
         while isinstance(outcome, Settings):
             outcome = await _with_certificates(outcome, process)
     except ConfigError as error:
@@ -214,6 +215,9 @@ async def _start_and_run(
     stopping = process.received.stopping
     try:
         running = await _start(settings, certificates, stopping, process.host)
+    except ClusterWithoutTls as answered:
+        log.info("tls_off", extra={"reason": f"the cluster of {answered} runs without TLS, so this node does too"})
+        return replace(settings, tls="off", may_drop_tls=False)
     except AddressLost as error:
         return await _with_address(settings, process) if process.read else _exit(error, FAILED)
     except OSError as error:
@@ -255,7 +259,7 @@ async def _start(
     entered = await _unless(stopping, enter_cluster(dependencies, certificates))
     if entered is None:
         return None
-    settings = dependencies.settings = replace(entered, rejoin=rejoins)
+    settings = dependencies.settings = replace(entered, rejoin=rejoins, may_drop_tls=False)
     report_loading()
     with gc_paused():
         node = Node(settings, dependencies)
@@ -274,7 +278,7 @@ async def _start(
 def _listeners(node: Node, api: NodeApi, http: HttpPort, certificates: NodeCertificates | None) -> Listeners:
     settings = node.settings
     for_members = Port(settings.self_address, lambda: settings.secret is not None, node.listen_at)
-    for_clients = Port(settings.http, lambda: not api.open_access_warning, http.listen_at)
+    for_clients = Port(settings.http, lambda: settings.secret is not None or api.access().required, http.listen_at)
     if certificates is not None:
         for_clients = replace(for_clients, known_at=certificates.set_addresses)
     if settings.lacks_address and settings.url_without_address != settings.http_url:
@@ -313,7 +317,7 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
         _apply_seed(api),
         api.import_jobs(),
         _reload_modules(api, received.reloading),
-        *([host.serve(running)] if host is not None else []),
+        host.serve(running) if host is not None else publish_record(settings),
     ]
     tasks, until_stopped = Tasks(), Tasks()
     until_stopped.start(replica.call_new_replicas())
@@ -461,16 +465,11 @@ async def _reload_modules(api: NodeApi, reloading: asyncio.Event) -> None:
 
 
 async def _log_start(node: Node, api: NodeApi) -> None:
-    """Log whom the node waits for, and when it is ready. Then warn if clients on other machines need no token.
-
-    Only a ready node knows whether the cluster has tokens.
-    """
+    """Log whom the node waits for, and when it is ready."""
     if awaited := node.status.awaited_voters():
         log.info("waiting_for_majority", extra={"reason": awaited})
     await _wait_ready(api)
     log.info("node_ready", extra={"leader": api.leader()})
-    if warning := api.open_access_warning:
-        log.warning("open_access", extra={"reason": warning})
 
 
 async def _wait_ready(api: NodeApi) -> None:
@@ -491,10 +490,7 @@ async def _create_first_token(node: Node, api: NodeApi) -> None:
                 break
         waited_s = node.clock.monotonic() - since_s
         if first.is_wanted is False and waited_s > FOUNDING_S and api.state.level in rules.TOKENS:
-            reason = (
-                "the cluster already ran without a token, so requests need none;"
-                " create one with `peercron token create NAME --scope admin`"
-            )
+            reason = "the cluster already ran without a token; create one: peercron token create NAME --scope admin"
             log.warning("first_token_not_created", extra={"reason": reason})
             break
         await asyncio.sleep(FIRST_TOKEN_PAUSE_S)

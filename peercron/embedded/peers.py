@@ -9,7 +9,7 @@ from typing import Final
 from peercron.client.launcher.node_spec import Peers
 from peercron.core.limits import MEMBERS_MAX
 from peercron.errors import ConfigError, Problem
-from peercron.system.net.address import is_loopback, join_address, split_address
+from peercron.system.net.address import PEER_PORT, is_loopback, join_address, split_address, with_port
 from peercron.system.net.node_urls import node_url
 
 #: The addresses of release 0.3.0 on one host. A new node starts its search for free ports at the first.
@@ -41,7 +41,7 @@ def read_peers(peers: str | Sequence[str] | None, expect: int | None, environ: M
         raise ConfigError([Problem(label, f"must be addresses like 127.0.0.1:7400; got {given!r}")])
     texts = [part.strip() for part in given.split(",") if part.strip()] if isinstance(given, str) else given
     try:
-        addresses = tuple(dict.fromkeys(join_address(*split_address(text)) for text in texts))
+        addresses = tuple(dict.fromkeys(join_address(*split_address(with_port(text, PEER_PORT))) for text in texts))
     except ValueError as error:
         raise ConfigError([Problem(label, str(error))]) from None
     if not addresses:

@@ -28,7 +28,6 @@ from peercron.node.node import Node
 from peercron.node.workers.connections import Origin, WorkerConnection
 from peercron.node.workers.output_uploads import OutputKeeper
 from peercron.system.config.settings import Settings
-from peercron.system.net.address import is_loopback, split_address
 from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.units import counted
 from peercron.views.problems.problem import PlanningStop
@@ -39,16 +38,6 @@ if TYPE_CHECKING:
 
 #: A node is not ready while more than this many committed entries wait to be applied.
 BEHIND_MAX: Final = 1_000
-
-
-def open_access_warning(http: str, *, token_required: bool) -> str:
-    """Return a warning if clients on other machines can connect without an access token, and "" otherwise."""
-    if token_required or is_loopback(split_address(http)[0]):
-        return ""
-    return (
-        f"no access token is set: anyone who can reach {http} can run commands on all nodes;"
-        " create the first one with `peercron token create NAME --scope admin`"
-    )
 
 
 class NodeApi:
@@ -224,18 +213,8 @@ class NodeApi:
         for text in self._node.import_problems.notes():
             status["notes"].append(text)
             status["note_codes"].append("import_failed")
-        if warning := self.open_access_warning:
-            status["notes"].append(warning)
-            status["note_codes"].append("open_access")
         status["note_steps"] += [[] for _ in status["notes"][len(status["note_steps"]) :]]  # these ask for no step
         return status
-
-    @property
-    def open_access_warning(self) -> str:
-        """See the function `open_access_warning`."""
-        settings = self.settings
-        is_guarded = settings.has_parent and settings.secret is not None  # see `daemon.http.auth`
-        return open_access_warning(settings.http, token_required=is_guarded or self.access().required)
 
     @property
     def counters(self) -> Counters:

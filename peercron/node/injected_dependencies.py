@@ -27,6 +27,7 @@ from peercron.node.history.history_file import HistoryFile, Retention
 from peercron.node.membership.disk_use import DiskUse, measure
 from peercron.node.membership.non_member_requests import ask_member
 from peercron.system.config.settings import Settings
+from peercron.system.net.local_users import trusted_senders
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.telemetry.job_log import JOB_LOG
 
@@ -143,7 +144,7 @@ class NodeDependencies:
             admission=admission,
             rng=self.rng,
             certificates=self._certificates,
-            refuses_other_users=self.settings.has_parent and not self.settings.secret,
+            senders=None if self.settings.secret else trusted_senders(with_other_hosts=self.settings.trusts_network),
         )
 
     async def ask_member(self, address: str, request: Mapping[str, Any]) -> Mapping[str, Any]:

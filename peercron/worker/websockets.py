@@ -28,6 +28,7 @@ from peercron.formats.wire.worker_messages import CONNECT_PATH, FROM_VOTER_BYTES
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.worker_settings import AUTHORITIES_FILE, WorkerSettings
 from peercron.system.net.tls import pinned_authority
+from peercron.system.net.tls.handshake_errors import is_without_tls
 from peercron.system.net.tls.verification import verifying_context
 from peercron.version import __version__
 from peercron.worker.authorities import WorkerAuthorities
@@ -120,7 +121,7 @@ class WebSocketConnector:
         refused = verification_error(error)
         if refused is not None and self._authorities.kept and is_unknown_issuer(refused):
             return ConnectFailed(_OTHER_AUTHORITY, needs_operator=True)
-        if refused is not None or isinstance(error, pins.PinRefused) or pins.is_without_tls(error):
+        if refused is not None or isinstance(error, pins.PinRefused) or is_without_tls(error):
             return ConnectFailed(pins.pinned_reason(error), needs_operator=True)
         return _failure(error)
 
@@ -191,7 +192,7 @@ def _failure(error: aiohttp.ClientError | OSError) -> ConnectFailed:
         return _refusal(error.status, is_node=NODE_HEADER in (error.headers or {}))
     if isinstance(error, aiohttp.ClientResponseError):
         return ConnectFailed(NOT_HTTP)
-    if pins.is_without_tls(error):
+    if is_without_tls(error):
         reason = advised("it does not use TLS; check the scheme and the port in --addr", change_setting("--addr"))
         return ConnectFailed(reason, needs_operator=True)
     if "CERTIFICATE_REQUIRED" in str(error):

@@ -195,14 +195,14 @@ def test_usage_errors_say_what_is_accepted(args: tuple[str, ...], expected: str)
     [(), ("-v",), ("--addr", "x"), ("--addr=x",), ("-o", "json"), ("-ojson",), ("-vq",), ("--timeout", "1s", "-v")],
 )
 def test_options_of_a_node_without_a_command_start_a_node(front: tuple[str, ...]) -> None:
-    for args in ((*front, "--peers", "a"), (*front, "--peers=a"), (*front, "node", "--peers", "a")):
+    for args in ((*front, "--peers", "1"), (*front, "--peers=1"), (*front, "node", "--peers", "1")):
         result = CliRunner().invoke(cli, args)
         assert result.exit_code == 2, result.output
-        assert "'a' is not HOST:PORT" in result.stderr
+        assert "'1' is not HOST:PORT" in result.stderr
 
 
 def test_a_node_reports_all_invalid_settings_at_once() -> None:
-    result = CliRunner().invoke(cli, ["--peers", "a", "--profile", "lam", "--role", "boss"])
+    result = CliRunner().invoke(cli, ["--peers", "1", "--profile", "lam", "--role", "boss"])
     lines = result.stderr.splitlines()
     assert [line.split(":")[1].strip() for line in lines] == ["--role", "--profile", "--peers"]
 

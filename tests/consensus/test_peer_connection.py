@@ -30,7 +30,7 @@ class RecordingOwner:
     """Takes the place of the transport. With `rejects`, it rejects peers even after a valid proof of the secret."""
 
     def __init__(self, *, is_closing: bool = False, rejects: bool = False) -> None:
-        self.credentials, self.refuses_other_users = Credentials("a", "c", KEY), False
+        self.credentials, self.senders = Credentials("a", "c", KEY), None
         self.is_closing, self.rejects = is_closing, rejects
         self.log: list[Any] = []
 

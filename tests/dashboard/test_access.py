@@ -16,6 +16,7 @@ from tests.dashboard.steps import DIALOG, IN_A_BROWSER, confirm, go, load_all_vi
 from tests.dashboard.test_teams import changes_offered, visit
 from tests.e2e.processes import cluster_in, entries
 from tests.polling import until
+from tests.proxy_secret import FROM_PROXY, proxy_secret_in
 
 pytestmark = IN_A_BROWSER
 
@@ -54,6 +55,7 @@ def site(tmp_path):
     (tmp_path / "secret").touch(0o600)
     (tmp_path / "secret").write_text(secrets.token_hex(32))
     proxy = ("--trusted-proxies", "127.0.0.1", "--proxy-user-header", "X-User", "--proxy-groups-header", "X-Groups")
+    proxy += ("--proxy-secret-file", proxy_secret_in(tmp_path))
     with cluster_in(tmp_path, size=1, flags=("--secret-file", str(tmp_path / "secret"), *proxy)) as cluster:
         yield Site(cluster.nodes[0])
 
@@ -70,7 +72,9 @@ async def page_at(url, token=""):
     async with browser() as page:
         await page.resize(1280, 800)
         if not token:
-            await page.tell("Network.setExtraHTTPHeaders", headers={"X-User": "ada", "X-Groups": "shop-devs"})
+            await page.tell(
+                "Network.setExtraHTTPHeaders", headers={"X-User": "ada", "X-Groups": "shop-devs"} | FROM_PROXY
+            )
         await page.open(url)
         if token:
             await enter(page, token)

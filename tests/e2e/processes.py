@@ -201,7 +201,7 @@ class Cluster:
     def __post_init__(self) -> None:
         if self.network is not None:
             (self.folder / "secret").write_text(secrets.token_hex(32), encoding="ascii")
-            self.flags = (*self.flags, "--secret-file", str(self.folder / "secret"))
+            self.flags = ("--tls", "off", *self.flags, "--secret-file", str(self.folder / "secret"))
         endpoints = self._endpoints()
         founders = "--peers", ",".join(endpoint.peer for endpoint in endpoints)
         own = [self.own_flags.get(i, ()) for i in range(self.size)]

@@ -45,7 +45,7 @@ def test_arguments_replace_the_environment(
 @pytest.mark.parametrize(
     ("peers", "expect", "environ", "problem"),
     [
-        ("a", None, {}, "peers: 'a' is not HOST:PORT"),
+        ("7400", None, {}, "peers: '7400' is not HOST:PORT"),
         (None, None, {"PEERCRON_PEERS": "a:x"}, "PEERCRON_PEERS: 'a:x'"),
         ("", None, {}, "peers: at least one address"),
         (7400, None, {}, "peers: must be addresses like 127.0.0.1:7400; got 7400"),

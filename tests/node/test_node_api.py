@@ -17,11 +17,10 @@ from peercron.core.commands.shared_state import PutKey
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
-from peercron.daemon import run
 from peercron.errors import NoLeader
 from peercron.errors import Refused as RefusedError
 from peercron.execution.interfaces import ImportedModule
-from peercron.node.api import NodeApi, open_access_warning
+from peercron.node.api import NodeApi
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.jobs_from_modules import ModuleResult
 from peercron.system.telemetry.counters import Gauges, LogRoom
@@ -29,29 +28,6 @@ from peercron.system.telemetry.counters import Gauges, LogRoom
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 AUDIT_LEVEL = 3
 BEHIND_MAX = 1_000
-
-
-@pytest.mark.parametrize(
-    ("http", "is_open"),
-    [
-        ("0.0.0.0:8400", True),
-        ("[::]:8400", True),
-        ("10.0.0.7:8400", True),
-        ("127.0.0.1:8400", False),
-        ("[::1]:1", False),
-    ],
-)
-def test_an_address_beyond_loopback_is_open_until_there_is_a_token(http: str, is_open: bool) -> None:
-    warning = open_access_warning(http, token_required=False)
-    assert warning.startswith(f"no access token is set: anyone who can reach {http}") is is_open
-    assert open_access_warning(http, token_required=True) == ""
-
-
-async def test_a_ready_node_logs_the_warning_once(caplog: pytest.LogCaptureFixture) -> None:
-    for warning in ("", "anyone can connect"):
-        api = SimpleNamespace(ready=lambda: [("leader", True, "")], open_access_warning=warning, leader=lambda: "a")
-        await run._log_start(SimpleNamespace(status=SimpleNamespace(awaited_voters=str)), api)  # type: ignore[arg-type]
-    assert [(record.message, record.reason) for record in caplog.records] == [("open_access", "anyone can connect")]  # type: ignore[attr-defined]
 
 
 async def test_a_command_is_repeated_only_if_its_session_was_replaced() -> None:
@@ -117,7 +93,6 @@ def test_the_status_names_the_problems_of_this_node() -> None:
 
     restart = {"action": "restart"}
     node: Any = SimpleNamespace(
-        settings=SimpleNamespace(http="0.0.0.0:8400", has_parent=False),
         access=lambda: KnownTokens({}, required=False),
         status=SimpleNamespace(status=of_cluster),
         disks=SimpleNamespace(add_to=lambda members: members.append("with its disk")),
@@ -129,13 +104,12 @@ def test_the_status_names_the_problems_of_this_node() -> None:
             "no leader",
             "this node starts no jobs in mode slice: its clock was set",
             "a cannot import the jobs of shop: ValueError",
-            open_access_warning("0.0.0.0:8400", token_required=False),
         ],
-        "note_codes": ["no_leader", "slices_stopped", "import_failed", "open_access"],
-        "note_steps": [[restart], [], [], []],
+        "note_codes": ["no_leader", "slices_stopped", "import_failed"],
+        "note_steps": [[restart], [], []],
         "members": ["with its disk"],
     }
-    node.settings.http, node.slices.clock_problem, node.import_problems.notes = "127.0.0.1:8400", "", lambda: iter(())
+    node.slices.clock_problem, node.import_problems.notes = "", lambda: iter(())
     assert NodeApi(node).status() == of_cluster() | {"members": ["with its disk"]}
 
 

@@ -30,7 +30,7 @@ def test_the_connections_to_other_members_are_protected_by_the_secret(monkeypatc
         Credentials("a", "peercron-x", secret_key(b"a-secret-of-good-length"), "born", A, 1),
         {},
         "node",
-        {"admission": "members", "rng": "rng", "certificates": "certificates", "refuses_other_users": False},
+        {"admission": "members", "rng": "rng", "certificates": "certificates", "senders": None},
     )
 
 

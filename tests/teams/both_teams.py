@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.proxy_secret import FROM_PROXY
 from tests.teams import lists
 from tests.teams.definitions import file_of
 from tests.teams.plays import promise
@@ -14,7 +15,7 @@ def of_both(t: Team, scope: str = "jobs") -> Caller:
     scopes = sorted(f"{scope}@{each.home}" for each in (t, t.other))
     if t.dice.random() < 0.5:
         return t.token(f"{t.tag}-{scope}-in-both", scopes=scopes)
-    return Caller(f"user with {scopes}", {"User": "kim-of-both", "Groups": ",".join(scopes)})
+    return Caller(f"user with {scopes}", {"User": "kim-of-both", "Groups": ",".join(scopes)} | FROM_PROXY)
 
 
 def ask(t: Team, sent: Request, caller: Caller) -> Answer:

@@ -58,6 +58,7 @@ from peercron.node.history.audit_table import AuditBatch
 from peercron.system.config.settings import load
 from tests.core.builders import info, internal_error
 from tests.daemon.http.conftest import NOW_MS, FakeNode
+from tests.proxy_secret import proxy_secret_in
 from tests.teams.memory_loop import MemoryLoop
 from tests.teams.requests import Answer, Request
 
@@ -73,6 +74,7 @@ class Member(FakeNode):
         peer, http = f"127.0.0.1:{name[1]}", f"127.0.0.1:1{name[1]}"
         flags = {"peers": peer, "self": peer, "name": name, "http": http, "data_dir": str(folder / name)}
         flags |= SIGN_IN | {"secret_file": str(folder / "secret"), "proxy_scopes": ["read=read"]}
+        flags["proxy_secret_file"] = proxy_secret_in(folder)
         (folder / name).mkdir()
         super().__init__(load(flags, {}), ClusterState(), folder / name)
         self.cluster, self.state.unwritten, self.history.ask = cluster, [], self._ask_history

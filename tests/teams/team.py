@@ -8,6 +8,7 @@ from random import Random
 from typing import NamedTuple
 
 from peercron.formats.api.credentials import digest_of, run_credential
+from tests.proxy_secret import FROM_PROXY
 from tests.teams.cluster import ADMIN_TOKEN, SECRET
 from tests.teams.plays import TEAMS, Plays, promise
 from tests.teams.requests import Answer, Request, request
@@ -64,7 +65,9 @@ class Team:
         scopes += ["read"] * sees_all
         if (kind or self.dice.choice(("token", "user"))) == "token":
             return self.token("-".join(scopes).replace("@", "_"), scopes=scopes)._replace(sees_all=sees_all)
-        return Caller(f"user with {scopes}", {"User": f"kim-{self.tag}", "Groups": ",".join(scopes)}, sees_all)
+        return Caller(
+            f"user with {scopes}", {"User": f"kim-{self.tag}", "Groups": ",".join(scopes)} | FROM_PROXY, sees_all
+        )
 
     def owner(self) -> Caller:
         return self.caller(annex="jobs data")

@@ -121,9 +121,9 @@ def pin_for_secret(options: Options, secret: bytes, cluster: str) -> str:
 
 def _named_pins(address: str, timeout_s: float) -> frozenset[str] | None:
     """Return the pins that a server names, unverified. Empty: it is no node with `--tls auto`. None: no answer."""
-    from peercron.client.pins import is_without_tls
     from peercron.clock import SystemClock
     from peercron.system.net.node_urls import node_url
+    from peercron.system.net.tls.handshake_errors import is_without_tls
     from peercron.system.net.tls.pinned_authority import authorities_in, fetch
     from peercron.system.net.tls.verification import verifying_context
 

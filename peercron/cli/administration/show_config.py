@@ -54,6 +54,7 @@ def show(origin: bool, **flags: Any) -> None:
         if service is MEMBER:
             node = load(flags, environ, local=host.is_local)
             shown |= {"self": node.self_address, "name": node.name, "http": node.http, "data_dir": node.data_dir}
+            shown["tls"] = node.tls
         else:
             shown["name"] = load_worker(flags, environ).name
     except ConfigError as error:

@@ -69,8 +69,8 @@ def root_options(command: Command) -> Command:
 def token() -> None:
     """Create, list and revoke access tokens.
 
-    While no token exists, anyone who can reach a node has full access. Once there is a token, HTTP requests need one,
-    except for the dashboard page, the OpenAPI description, the health endpoints and signed webhooks.
+    While no token exists, a node serves only its own user and root, on its own host. Once there is a token, HTTP
+    requests need one, except for the dashboard page, the health endpoints and signed webhooks.
     """
 
 

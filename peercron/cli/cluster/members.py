@@ -97,7 +97,7 @@ Examples:
   peercron member add d:7400
   peercron member add w:7400 --role witness --name w"""
 )
-@click.argument("address", metavar="HOST:PORT")
+@click.argument("address", metavar="HOST[:PORT]")
 @click.option(
     "--role", type=click.Choice(["voter", "witness"]), help="A witness votes, but runs no jobs.  [default: voter]"
 )
@@ -106,12 +106,15 @@ Examples:
 def add(address: str, role: str | None, name: str | None) -> None:
     """Invite a node, and print the command that starts it.
 
-    HOST:PORT is the address at which the other members reach the node.
+    The other members reach the node at HOST, by default on port 7400.
     """
     from peercron.formats.api import members as api
+    from peercron.system.net.address import PEER_PORT, with_port
 
     options = options_of()
-    row = options.call(api.ADD, api.InviteBody(address, "witness" if role == "witness" else "voter", name or ""))
+    row = options.call(
+        api.ADD, api.InviteBody(with_port(address, PEER_PORT), "witness" if role == "witness" else "voter", name or "")
+    )
     if not options.for_people:
         print_record(options, row, (), name="address")
     elif "command" in row:

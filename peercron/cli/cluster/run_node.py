@@ -52,8 +52,8 @@ def _option(spec: Field) -> Callable[[Command], Command]:
 @click.command(
     epilog="""\b
 Examples:
-  peercron node --peers a:7400,b:7400,c:7400 --secret-file /etc/peercron/secret
-  peercron node --join a:7400 --self d:7400 --secret-file /etc/peercron/secret
+  peercron node --peers a,b,c --secret-file /etc/peercron/secret
+  peercron node --join a --self d --secret-file /etc/peercron/secret
   peercron node --config /etc/peercron/node.toml
 
 A flag overrides the environment, and the environment overrides the file. `peercron config show --origin` shows where

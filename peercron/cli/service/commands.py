@@ -26,7 +26,6 @@ from peercron.system.host.systems import require_linux
 
 #: The help of the settings that have another default or meaning here.
 _HELP = {
-    "peers": "All nodes of a new cluster, including this one. The default port is 7400. Example: a,b,c.",
     "secret_file": "File with the cluster secret, which is copied; - reads a pipe or the terminal. "
     "Default: the first host of a new cluster makes one.",
     "tls": "With auto, the nodes issue their own certificates. Default: auto in a new installation without --tls-cert.",

@@ -12,12 +12,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from peercron.cli.service.unit_files import CREDENTIALS, WORKER, Service
-from peercron.client.default_addresses import HTTP_PORT
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import is_token, split_pin
 from peercron.system.config.fields import FIELDS, WORKER_FIELDS, Field, Kind, read
-from peercron.system.config.settings import HTTP_PORT_OFFSET
-from peercron.system.net.address import is_ip_address, join_address
+from peercron.system.net.address import PEER_PORT, with_port
 from peercron.system.net.node_urls import node_url
 from peercron.system.text.decoding import decode_text, without_byte_order_mark
 
@@ -69,16 +67,10 @@ def _variable(spec: Field, text: str, *, is_insecure: bool) -> str:
         return os.path.abspath(str(value))  # the unit has another working directory
     if spec.key in ("peers", "join", "self"):
         hosts = [value] if isinstance(value, str) else value
-        return ",".join(_with_port(each, HTTP_PORT - HTTP_PORT_OFFSET) for each in hosts)
+        return ",".join(with_port(each, PEER_PORT) for each in hosts)
     if spec.key == "addr":
         return ",".join(node_url(each, uses_tls=not is_insecure) for each in value)
     return text.strip()
-
-
-def _with_port(text: str, port: int) -> str:
-    if is_ip_address(text):
-        return join_address(text, port)
-    return text if ":" in text.rpartition("]")[2] else f"{text}:{port}"
 
 
 def _credential(key: str, name: str) -> bytes:

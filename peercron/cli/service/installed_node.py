@@ -17,6 +17,7 @@ from peercron.errors import ConfigError, PeercronError, Refused
 from peercron.formats.api.credentials import root_credential, with_pin
 from peercron.system.config.address_finder import AddressFinder, last_address
 from peercron.system.config.fields import gather
+from peercron.system.config.kept_tls import kept_tls
 from peercron.system.config.settings import Settings, settings_source
 from peercron.system.net.address import split_address
 from peercron.system.net.node_urls import is_host_alone, node_url
@@ -83,10 +84,11 @@ def installed_node() -> InstalledNode | None:
         values = {key: each.value for key, each in gather({}, environ)[0].items()}
         flags = {key: values[key] for key in ADDRESS_KEYS if values[key]}
         flags |= {"data_dir": str(values["data_dir"])} if values["data_dir"] else {}  # has the last address
-        settings, url = _settings_and_url(host, flags | {"insecure": True})
+        settings, url = _settings_and_url(host, flags | {"insecure": True, "tls": "off"})
     except (OSError, PeercronError):
         return None
-    has_auto_tls, secret_file = values["tls"] == "auto", values["secret_file"]
+    has_auto_tls = not values["tls_cert"] and (values["tls"] or kept_tls(settings.data_dir)) == "auto"
+    secret_file = values["secret_file"]
     return InstalledNode(
         url=f"{'https' if has_auto_tls or values['tls_cert'] else 'http'}://{url.partition('://')[2]}",
         cluster=values["cluster"],

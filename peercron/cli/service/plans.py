@@ -32,7 +32,7 @@ from peercron.cli.service.unit_files import (
 )
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.system.config.fields import gather
-from peercron.system.config.settings import OPEN_HTTP, Settings, load
+from peercron.system.config.settings import Settings, load
 from peercron.system.config.worker_settings import WorkerSettings, load_worker
 from peercron.system.host.atomic_files import PRIVATE
 from peercron.system.host.file_status import exists
@@ -86,7 +86,7 @@ def plan_install(host: Host, service: Service, given: Given) -> Plan:
     if is_missing:
         _require_no_credential(host, settings, has_data=has_data)
     files = [*_credential_files(host, credentials), _env_file(host, service, env_text), *unit_files(host, [service])]
-    warnings = [each.text for each in settings.warnings if each.code != OPEN_HTTP]
+    warnings = [each.text for each in settings.warnings]
     return Plan(service, settings, files, is_missing and service is MEMBER, warnings)
 
 

@@ -19,6 +19,7 @@ from peercron.cli.service.plans import SECRET, SECRET_VARIABLES, Plan
 from peercron.cli.service.unit_files import CREDENTIALS, MEMBER, WORKER, Service, environment
 from peercron.errors import PeercronError
 from peercron.system.config.fields import gather
+from peercron.system.config.kept_tls import kept_tls
 from peercron.system.config.mail_server import shown_mail_server
 from peercron.system.config.settings import Settings, load
 from peercron.system.config.shared_settings import COMPARED, COPIED
@@ -77,7 +78,9 @@ def print_join_command(host: Host, new_host: str, job_users: Sequence[str] | Non
     """Print the command that lets another host join through this one. Hints go to stderr."""
     values = _values(host)
     own = load(
-        {key: values[key] for key in ADDRESS_KEYS if key in values} | {"insecure": True}, {}, local=host.is_local
+        {key: values[key] for key in ADDRESS_KEYS if key in values} | {"insecure": True, "tls": "off"},
+        {},
+        local=host.is_local,
     )
     keys = [key for key in SHARED_KEYS if key != "recover_after"]  # it requires --expect, which excludes --join
     first = ["--join", own.self_address, "--self", new_host, *_job_users_option(job_users)]
@@ -111,7 +114,7 @@ def _install_line(host: Host, values: dict[str, str], first: list[str], keys: li
         words += ["--proxy-secret-file", "FILE"]
     if "tls_cert" in values:
         words += ["--tls-cert", "FILE", "--tls-key", "FILE", *["--tls-ca", "FILE"] * ("tls_ca" in values)]
-    elif values.get("tls") != "auto":
+    elif (values.get("tls") or kept_tls(host.path(values.get("data_dir", MEMBER.state_folder)))) != "auto":
         words += ["--tls", "off"]
     return shlex.join(["sudo", host.program(), "service", "install", *words, "--secret-file", "-"])
 

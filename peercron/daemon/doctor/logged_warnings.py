@@ -100,7 +100,6 @@ REPORTED_ELSEWHERE: Final = frozenset(
         "certificate_refused",
         "settings",
         "waiting_for_address",
-        "open_access",
         "no_leader",
         "cannot_plan",
         "time_ahead",
@@ -121,7 +120,7 @@ REPORTED_ELSEWHERE: Final = frozenset(
 
 
 def still_open(
-    problems: Collection[LoggedProblem], *, has_leader: bool, absent: Collection[str]
+    problems: Collection[LoggedProblem], *, has_leader: bool, absent: Collection[str], uses_tls: bool
 ) -> list[LoggedProblem]:
     """Leave out the problems that the cluster has left behind. Their advice would now harm a healthy member.
 
@@ -132,6 +131,8 @@ def still_open(
     def is_over(problem: LoggedProblem) -> bool:
         if problem.event == "peer_refused":
             steps = steps_of(problem.fields.get("reason"))
+            if not uses_tls and steps == (change_setting("--tls"),):
+                return not absent  # a new node tries TLS first
             return any(step.action == Action.REMOVE and step.options[0] not in absent for step in steps)
         return {"majority_lost": has_leader, "cannot_listen": lacks_address}.get(problem.event, False)
 

@@ -21,11 +21,9 @@ from peercron.daemon.doctor.logged_warnings import RECENT_MS, logged_findings, s
 from peercron.node.history.damage import aside_path
 from peercron.node.injected_dependencies import HISTORY
 from peercron.node.port import HistoryPort, NodePort
-from peercron.system.config.settings import OPEN_HTTP
 from peercron.system.host.file_status import exists
 from peercron.system.host.job_users import install_command, is_named
 from peercron.system.host.machine import own_account
-from peercron.system.net.address import is_loopback, split_address
 from peercron.system.telemetry.counters import Counters
 from peercron.system.telemetry.recent_warnings import PROBLEMS, LoggedProblem
 from peercron.units import counted, format_instant
@@ -94,22 +92,17 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
     yield from _mail(where, node)
     yield from long_turn_findings(where, PROBLEMS.all(), now_ms)
     absent = [row["name"] for row in node.status()["members"] if row["state"] == "unreachable"]
-    logged = still_open(PROBLEMS.all(), has_leader=node.leader() is not None, absent=absent)
+    logged = still_open(
+        PROBLEMS.all(), has_leader=node.leader() is not None, absent=absent, uses_tls=node.settings.uses_tls
+    )
     yield from logged_findings(where, logged, now_ms)
 
 
 def _settings(where: str, node: NodePort) -> Iterator[Finding]:
     settings = node.settings
-    is_guarded = node.access().required or (settings.has_parent and settings.secret is not None)
-    if not is_guarded and not is_loopback(split_address(settings.http)[0]):
-        what = f"no access token is set: anyone who can reach {settings.http} can run commands on all nodes"
-        yield warning(
-            "no_tokens", where, what, "run `peercron token create NAME --scope admin`, then create a token per program"
-        )
     for warned in settings.warnings:
-        if warned.code != OPEN_HTTP:  # the finding `no_tokens` replaces this warning
-            advice = advised("change the start options of the node", ServiceStep(Action.CHANGE_SETTING))
-            yield warning("insecure", where, str(warned.text), advice)
+        advice = advised("change the start options of the node", ServiceStep(Action.CHANGE_SETTING))
+        yield warning("insecure", where, str(warned.text), advice)
     if settings.durability == "memory":
         what = "--durability memory: a power failure may lose acknowledged writes"
         advice = advised("start the node without --durability memory", change_setting("--durability", ""))

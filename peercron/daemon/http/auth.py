@@ -1,9 +1,9 @@
 """Access control: access tokens with scopes, the root credential, and the credentials of running attempts.
 
-Most routes require a scope. While the cluster has no access tokens, every request has all scopes; but the node of an
-application then serves only its own user and root. Otherwise the node checks the request against the tokens that it
-knows. This works without a leader, unless the node has just started and may not know the tokens yet. A linearizable
-read is checked again after the read barrier, against the newest tokens.
+Most routes require a scope. While the cluster has no access tokens, the node's own user and root have all scopes on
+its host. All other requests need a credential, which the node checks against the tokens that it knows. This works
+without a leader, unless the node has just started and may not know the tokens yet. A linearizable read is checked again
+after the read barrier, against the newest tokens.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from peercron.formats.api.credentials import (
     split_pin,
 )
 from peercron.node.port import NodePort
-from peercron.system.net.local_users import Sender, sender_of
+from peercron.system.net.local_users import Sender, sender_of, trusted_senders
 from peercron.views.json_rows import instant
 
 #: A node that asks another one for a confined user sends that user's namespaces in this header, separated by commas.
@@ -48,6 +48,12 @@ NAMESPACES_HEADER: Final = "Peercron-Namespaces"
 #: Set if the sender is to be warned that its token expires.
 TOKEN_EXPIRES_MS: web.RequestKey[int] = web.RequestKey("token_expires_ms", int)
 SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
+ONLY_OWN_USER: Final = (
+    "access token required: without one, this node serves only its own user and root, on its own host; "
+    "as that user, in the node's folder, create one with `peercron token create NAME --scope admin`"
+)
+#: A request with one of these headers has come through a proxy, whose user says nothing about the sender.
+PROXY_HEADERS: Final = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 #: Connection -> who has opened it.
 _SENDERS: Final[WeakKeyDictionary[asyncio.BaseProtocol, Sender]] = WeakKeyDictionary()
 
@@ -154,31 +160,23 @@ def authorize_again(request: web.Request) -> None:
 
 
 def _is_stranger(request: web.Request) -> bool:
-    """Return whether the node belongs to an application, and the request is not from that application's user or root.
-
-    Such a request needs a credential even while the cluster has no tokens: jobs run with the application's secrets.
-    """
-    settings = node_of(request).settings
-    if not settings.has_parent:
-        return False
+    """Return whether the sender needs a credential even while the cluster has no tokens."""
     if (sender := _SENDERS.get(request.protocol)) is None:
         sender = _SENDERS[request.protocol] = sender_of(request.protocol.transport)
-    # With --insecure and no secret, the nodes on other hosts have no credential that they could show.
-    return sender is Sender.OTHER_USER or (
-        sender is Sender.OTHER_HOST and not (settings.insecure and not settings.secret)
-    )
+    if sender is Sender.OWN_USER and any(name in request.headers for name in PROXY_HEADERS):
+        sender = _SENDERS[request.protocol] = Sender.OTHER_HOST  # the requests inside this one lack the header
+    return sender not in trusted_senders(with_other_hosts=node_of(request).settings.trusts_network)
+
+
+def refuse_strangers(request: web.Request) -> None:
+    """Raise Refused unless the request is from this node's own user or root, or has any valid credential."""
+    if proxy_user(request) is None and _is_stranger(request):
+        _caller(request, node_of(request).access())
 
 
 def proxy_user(request: web.Request) -> ProxyUser | None:
-    """Return the user whom a trusted proxy has named, unless the request has a credential of peercron.
-
-    Other bearer tokens are ignored, because some proxies pass on the token of their own sign-in. So is every token
-    while the cluster has none: nothing would check it, and an invented one would give the user all scopes.
-    """
-    user: ProxyUser | None = request.get(PROXY_USER)
-    if user is None or (bearer_token(request).startswith("pcr_") and node_of(request).access().required):
-        return None
-    return user
+    """Return the user whom a trusted proxy has named. Such a request has the proxy's secret instead of a token."""
+    return request.get(PROXY_USER)
 
 
 def forwarded_credentials(request: web.Request) -> dict[str, str]:
@@ -186,11 +184,11 @@ def forwarded_credentials(request: web.Request) -> dict[str, str]:
 
     That is the client's own token, so that the other node checks the permissions itself. The user of a proxy has no
     token, and the other node need not trust that proxy. So this node asks with the root credential. It does the same
-    for the user of its application, whom only this host's kernel knows. For a confined user, that credential only
-    reads the user's namespaces.
+    for its own user, whom only this host's kernel knows. For a confined user, that credential only reads the user's
+    namespaces.
     """
     node, now_ms = node_of(request), request.app[CLOCK].wall_ms()
-    if proxy_user(request) is None and (node.access().required or not node.settings.has_parent):
+    if proxy_user(request) is None and node.access().required:
         return {name: request.headers[name] for name in ("Authorization",) if name in request.headers}
     visible = visible_namespaces(request)
     headers = {} if visible is None else {NAMESPACES_HEADER: ",".join(sorted(visible))}
@@ -240,10 +238,7 @@ def _attempt_of(node: NodePort, shown: str) -> tuple[str, int] | None:
 def _caller(request: web.Request, known: KnownTokens) -> Caller:
     shown, node = bearer_token(request), node_of(request)
     if not shown and not known.required:
-        detail = (
-            "this node belongs to an application, and without a token it serves only that application's user and root"
-        )
-        raise Refused("unauthenticated", f"{detail}; run the command as one of them on this host, or {GET_A_TOKEN}")
+        raise Refused("unauthenticated", ONLY_OWN_USER)
     if not shown:
         detail = f"access token required: send `Authorization: Bearer pcr_…`; {GET_A_TOKEN}"
         raise Refused("unauthenticated", detail)
@@ -293,8 +288,8 @@ def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:
         message = "required: `Bearer` and the PEERCRON_TOKEN of the attempt"
         raise BadRequest("header.Authorization", message, code="unauthenticated", status=401)
     # Without a cluster secret, each node signs with its own key, so this node cannot check a credential from another
-    # node. If there are no access tokens either, every client has full access. Then it is enough that the credential
-    # names this attempt.
+    # node. If there are no access tokens either, the node's own user has full access. Then it is enough that the
+    # credential names this attempt.
     is_open = node.settings.secret is None and not node.access().required and not _is_stranger(request)
     is_signed = _attempt_of(node, shown) == (run_id, token)
     if not is_signed and not (is_open and parse_run_credential(shown) == (run_id, token)):

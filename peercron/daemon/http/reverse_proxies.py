@@ -66,7 +66,7 @@ def _is_trusted(sign_in: ProxySignIn, remote: str | None) -> bool:
 
 
 def _user_of(request: web.Request, sign_in: ProxySignIn) -> ProxyUser:
-    if sign_in.secret is not None and not _has_password(request, sign_in.secret):
+    if not _has_password(request, sign_in.secret):
         message = (
             f"a request with {sign_in.user_header} must have the secret of --proxy-secret-file as its Basic password; "
             "let the proxy send it (oauth2-proxy: --basic-auth-password)"

@@ -71,7 +71,7 @@ async def _define_jobs(api: NodeApi, processes: AttachedProcesses) -> None:
 
 
 def _settings(address: str, scratch: Path) -> DevelopmentSettings:
-    """Write a new secret, and return the settings. With `has_parent`, each request needs a credential here."""
+    """Write a new secret, and return the settings."""
     secret, secret_file = secrets.token_hex(32).encode(), scratch / "root.secret"
     secret_file.touch(mode=0o600)
     secret_file.write_bytes(secret)

@@ -20,6 +20,7 @@ from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, read_record, write_record
 from peercron.daemon.long_turns import run_watched
 from peercron.daemon.node_imports import import_node, is_lone
+from peercron.daemon.node_record import record_of
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node import placement
 from peercron.embedded.host_node.connections import Connections
@@ -180,16 +181,11 @@ class HostNode:
     def _record_of(self, settings: Settings) -> NodeRecord:
         spec, scheme = self._spec, settings.http_url.partition(":")[0]
         others = _urls(scheme, [] if spec["is_one_host"] else spec["peers"])
-        secret_file = settings.secret_file if settings.secret is not None else settings.data_dir / "root.secret"
-        return NodeRecord(
-            address=settings.self_address,
+        return replace(
+            record_of(settings),
             urls=tuple(dict.fromkeys((settings.http_url, *others))),
             peers=tuple(spec["peers"]) if spec["is_given"] else (),
             directory=self._directory.name if spec["is_one_host"] else "",
-            cluster=settings.cluster,
-            secret_file=str(secret_file.absolute()) if secret_file is not None else "",
-            ca_file=str(settings.tls_ca.absolute()) if settings.tls_ca is not None else "",
-            pin=_pin(settings),
         )
 
     def _publish(self, record: NodeRecord, *, serves: bool) -> None:
@@ -251,6 +247,7 @@ class HostNode:
         try:
             node_for_calls.remember(self._folder, self._spec)
             protocol = self._connections.serve_requests(running.api, running.node.clock)
+            self._record = self._record_of(running.node.settings)  # a new node may have dropped TLS
             self._publish(replace(self._record, socket_protocol=protocol), serves=True)
             if self._spec["is_one_host"]:
                 await Migration(running.node, self._claims, self._others, self._run_voter).run()
@@ -279,14 +276,6 @@ def _import_node(settings: Settings) -> None:
     import_module("peercron.embedded.host_node.request_connections")
     if settings.seed is not None:
         import_module("peercron.daemon.seed").seed_command(settings.seed)
-
-
-def _pin(settings: Settings) -> str:
-    if settings.tls != "auto":
-        return ""
-    from peercron.system.net.tls.authority import Authority
-
-    return Authority(settings.secrets[0], settings.cluster).pin
 
 
 def _urls(scheme: str, peers: Sequence[str]) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, cred
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.bootstrap import Answer, Bootstrap, Found, Join, Member, Waiting
-from peercron.node.membership.non_member_requests import ask_member, read
+from peercron.node.membership.non_member_requests import LOOK, ask_as_new_node, read
 from peercron.node.membership.rejoin import CLUSTER_SEEN
 from peercron.node.open_data_dir import discard_founding, never_took_part
 from peercron.system.config.settings import Settings
@@ -28,7 +28,7 @@ from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import join_address, split_address
 from peercron.system.net.host_addresses import cannot_listen
 from peercron.system.net.tls.certificates import NodeCertificates
-from peercron.system.net.tls.handshake_errors import reason_of
+from peercron.system.net.tls.handshake_errors import is_without_tls, reason_of
 
 log = logging.getLogger(__name__)
 
@@ -73,12 +73,17 @@ async def look_at(
     certificates: NodeCertificates | None,
     refused: Callable[[str], object] = lambda _: None,
 ) -> dict[str, Answer]:
-    """Ask the other nodes at these addresses about their cluster. `refused` gets the reason of each refusal."""
+    """Ask the other nodes at these addresses about their cluster. `refused` gets the reason of each refusal.
+
+    Raises ClusterWithoutTls if `settings.may_drop_tls`.
+    """
+    guest = _as_guest(settings)
 
     async def ask(address: str) -> Answer:
         try:
             async with asyncio.timeout(ANSWER_S):
-                return answer_of(await ask_member(address, _as_guest(settings), {"type": "look"}, certificates))
+                asking = ask_as_new_node(address, guest, LOOK, certificates, may_drop_tls=settings.may_drop_tls)
+                return answer_of(await asking)
         except (PeerRejected, ssl.SSLError) as error:
             reason = reason_of(error)
             refused(advised(f"{address}: {reason}", reason))
@@ -171,7 +176,10 @@ class _Inquiry:
             lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(), self._serve),
             tls=lambda _: certificates.current.peer_server if certificates else None,
             admit=lambda: self._questions < UNPROVEN_MAX,
+            failed=self._note_call_without_tls if settings.may_drop_tls else None,
         )
+        #: The nodes that have called without TLS since the last round. The last voter of a cluster is not in DNS.
+        self._plain_callers: set[str] = set()
         #: Maps the address of another node to the time when its last question arrived. This node asks these nodes in
         #: return, even if DNS does not list them yet.
         self._callers: dict[str, float] = {}
@@ -179,6 +187,10 @@ class _Inquiry:
         self._questions = 0
         self._began_s = self._logged_s = self._clock.monotonic()
         self._logged = ""
+
+    def _note_call_without_tls(self, host: str, error: ssl.SSLError) -> None:
+        if is_without_tls(error) and len(self._plain_callers) < ASKED_MAX:
+            self._plain_callers.add(join_address(host, split_address(self._me)[1]))
 
     async def listen(self) -> None:
         """Listen at this node's address and answer the questions of other nodes, until `close`."""
@@ -193,6 +205,8 @@ class _Inquiry:
     async def ask_until_decided(self) -> Settings:
         answers: dict[str, Answer] = {}
         while True:
+            plain_callers, self._plain_callers = self._plain_callers, set()
+            await look_at(plain_callers, self._settings, self._certificates)
             resolved = set(await listed_addresses(self._settings.peers, self._resolve))
             # Read the clock after the DNS queries. Otherwise a slow DNS server would make all answers count as too old.
             began_s = self._clock.monotonic()

@@ -15,7 +15,7 @@ from peercron.formats.service_steps import received
 from peercron.formats.wire.frames import credentials_of
 from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.node.membership.inherited_drains import Inheritance, read_inheritance, store_inheritance
-from peercron.node.membership.non_member_requests import ask_member
+from peercron.node.membership.non_member_requests import ask_as_new_node
 from peercron.system.config.settings import Settings
 from peercron.system.net.address import is_local, split_address
 from peercron.system.net.host_addresses import cannot_listen, is_missing_address
@@ -160,7 +160,8 @@ class _Joiner:
     async def _request(self, address: str) -> Mapping[str, Any]:
         settings = self._settings
         own = credentials_of(settings.secrets, self._identity.member, "", address=settings.self_address)
-        return await ask_member(address, own, self._admit_request(), self._certificates)
+        request = self._admit_request()
+        return await ask_as_new_node(address, own, request, self._certificates, may_drop_tls=settings.may_drop_tls)
 
     def _admit_request(self) -> dict[str, object]:
         settings = self._settings

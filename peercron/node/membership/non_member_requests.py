@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import ssl
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -15,9 +16,34 @@ from peercron.formats.wire.frames import NONCE_BYTES, OTHER_SECRET, Channel, Cre
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.system.net.address import split_address
 from peercron.system.net.tls.certificates import NodeCertificates
-from peercron.system.net.tls.handshake_errors import tls_errors
+from peercron.system.net.tls.handshake_errors import is_without_tls, tls_errors
 
 READ_BYTES: Final = 65_536
+#: The question whether a node belongs to a cluster.
+LOOK: Final = {"type": "look"}
+
+
+class ClusterWithoutTls(Exception):
+    """A node with the secret has answered without TLS, and this node has TLS only by default."""
+
+
+async def ask_as_new_node(
+    address: str,
+    own: Credentials,
+    request: Mapping[str, Any],
+    certificates: NodeCertificates | None,
+    *,
+    may_drop_tls: bool,
+) -> Mapping[str, Any]:
+    """Like `ask_member`. With `may_drop_tls`, this also raises ClusterWithoutTls."""
+    try:
+        return await ask_member(address, own, request, certificates)
+    except ssl.SSLError as error:
+        if not (may_drop_tls and is_without_tls(error)):
+            raise
+    # Anyone can answer without TLS. Only a node that proves the secret there can make this one drop it.
+    await ask_member(address, own, LOOK, None)
+    raise ClusterWithoutTls(address)
 
 
 async def ask_member(

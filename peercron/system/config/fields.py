@@ -55,7 +55,8 @@ class Field:
 
 FIELDS = (
     Field(
-        "peers", "HOST:PORT,…", "All nodes of the cluster, including this one. Example: a:7400,b:7400,c:7400.",
+        "peers", "HOST:PORT,…",
+        "All nodes of the cluster, including this one. The default port is 7400. Example: a,b,c.",
         Kind.LIST, (),
     ),
     Field(
@@ -149,13 +150,15 @@ FIELDS = (
         Kind.PATH, None,
     ),
     Field(
-        "insecure", "", "Run without a secret although other machines can reach the nodes.", Kind.SWITCH, default=False,
+        "insecure", "", "Trust the network: need no TLS, and no secret although other machines can reach the nodes.",
+        Kind.SWITCH, default=False,
     ),
     Field(
         "tls", "MODE",
         "With auto, the node issues and renews its own certificate, under an authority that is derived from the "
-        "secret. With off, it uses TLS only if --tls-cert is given.",
-        default="off", choices=("off", "auto"),
+        "secret. With off, it uses TLS only if --tls-cert is given. Default: the setting of the cluster. A new cluster "
+        "has auto, unless all its addresses are loopback.",
+        choices=("off", "auto"),
     ),
     Field(
         "tls_name", "NAME",
@@ -286,8 +289,7 @@ FIELDS = (
     ),
     Field(
         "proxy_secret_file", "FILE",
-        "File with a secret that a trusted proxy must send as the Basic password. Without it, every program at the "
-        "proxy's address can name any user.",
+        "File with the secret that a trusted proxy must send as the Basic password. Required with --trusted-proxies.",
         Kind.PATH, None,
     ),
     Field("mail_from", "ADDRESS", "Sender of mail. Default: peercron@<hostname>."),

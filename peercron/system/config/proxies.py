@@ -27,11 +27,11 @@ class ProxySignIn:
     groups_header: str = ""
     #: Group or EVERYONE -> its scopes.
     scopes: Mapping[str, tuple[Scope, ...]] = field(default_factory=dict, hash=False)
-    #: The Basic password that a proxy must send with each user. None: its address is enough.
-    secret: bytes | None = field(default=None, repr=False)
+    #: The Basic password that a proxy must send with each user.
+    secret: bytes = field(default=b"", repr=False)
 
 
-def read_sign_in(get: Callable[[str], Any], wrong: Callable[[str, str], None], secret: bytes | None) -> ProxySignIn:
+def read_sign_in(get: Callable[[str], Any], wrong: Callable[[str, str], None], secret: bytes) -> ProxySignIn:
     """Read the settings. `get` returns the value of a key, and `wrong` takes a key and its problem."""
     needed = ("trusted_proxies", "proxy_user_header")
     optional = ("proxy_scopes", "proxy_groups_header", "proxy_secret_file")
@@ -48,7 +48,7 @@ def read_sign_in(get: Callable[[str], Any], wrong: Callable[[str, str], None], s
         except ValueError:
             wrong("trusted_proxies", f"must be IP addresses or networks, such as 10.0.0.5 or 10.0.0.0/24, not {text!r}")
     if any(network.prefixlen == 0 for network in networks):
-        wrong("trusted_proxies", "must not be all addresses, because anyone could then name any user")
+        wrong("trusted_proxies", "must be the addresses of the proxies, and not all addresses")
     scopes = {}
     for group, text in (get("proxy_scopes") or {}).items():
         names = [name.strip() for name in text.split("+")]

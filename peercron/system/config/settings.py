@@ -19,6 +19,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.first_use import dataclass, lazy_pattern
 from peercron.system.config.address_finder import AddressFinder, NoAddress
 from peercron.system.config.fields import FIELDS, Value, gather, misspelt_variables
+from peercron.system.config.kept_tls import kept_tls
 from peercron.system.config.mail_server import parse_mail_server, read_password
 from peercron.system.config.proxies import ProxySignIn, read_sign_in
 from peercron.system.config.timeouts import PROFILES, Timers
@@ -27,6 +28,7 @@ from peercron.system.host.private_files import cannot_read, readable_by_all
 from peercron.system.net.address import (
     LOOPBACK,
     NAME_PATTERN,
+    PEER_PORT,
     address_towards,
     beside,
     is_ip_address,
@@ -37,6 +39,7 @@ from peercron.system.net.address import (
     own_address,
     peer_names,
     split_address,
+    with_port,
 )
 from peercron.system.net.forward_proxy import ForwardProxy, read_proxy
 from peercron.system.text.decoding import without_byte_order_mark
@@ -77,10 +80,6 @@ class SettingsWarning:
 
     def __str__(self) -> str:
         return self.text
-
-
-#: Warning code: other machines can reach this node's HTTP port. This matters only while there is no access token.
-OPEN_HTTP = "open_http"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -169,6 +168,8 @@ class Settings:
     insecure: bool = False
     #: "auto": the node issues its own certificate, for its own hosts and `tls_names`.
     tls: str = "off"
+    #: True: `tls` is only the default of a new node, which turns it off if it finds that its cluster has no TLS.
+    may_drop_tls: bool = False
     tls_names: tuple[str, ...] = ()
     tls_cert: Path | None = None
     tls_key: Path | None = None
@@ -180,8 +181,7 @@ class Settings:
     log_job_output: bool = False
     #: Nodes with another cluster name are rejected even if they have the same secret.
     cluster: str = "peercron"
-    #: Warnings that the node logs when it starts. OPEN_HTTP is an exception: the node warns about that later, and only
-    #: if the cluster has no access token.
+    #: Warnings that the node logs when it starts.
     warnings: tuple[SettingsWarning, ...] = ()
     #: True: `self_address` is whichever address the host has towards the members, so it may change.
     finds_address: bool = False
@@ -206,6 +206,11 @@ class Settings:
     def uses_tls(self) -> bool:
         """Whether both ports use TLS, with either kind of certificate."""
         return self.tls == "auto" or self.tls_cert is not None
+
+    @property
+    def trusts_network(self) -> bool:
+        """Whether other hosts need no credential. With --insecure and no secret, their nodes have none to show."""
+        return self.insecure and self.secret is None
 
     @property
     def http_advertised(self) -> str:
@@ -274,6 +279,10 @@ def settings_source(
         return _SettingsReader(values, [*problems], finder or AddressFinder(), read_once).settings(environ, assumed)
 
     return read
+
+
+def _is_on_loopback(address: str) -> bool:
+    return is_loopback(split_address(address)[0])
 
 
 class ValueReader:
@@ -402,11 +411,13 @@ class _SettingsReader(ValueReader):
         self_address = (self.self_address(peers, join) or assumed) if peers or join else ""
         name = self.name(peers, join, self_address)
         http = self.http(self_address)
-        secret = self.secret(environ, (*peers, *join, self_address, http))
+        exposed = [each for each in (*peers, *join, self_address, http) if each and not _is_on_loopback(each)]
+        secret = self.secret(environ, exposed)
         data_dir = self.get("data_dir") or self.default_data_dir(name, self_address)
         for text in misspelt_variables(environ):
             self.warn("misspelt_variable", text)
-        tls, seed, imports = self.tls(secret, peers), self.existing("seed"), self.imports()
+        tls = self.tls(secret, peers, data_dir, is_exposed=bool(exposed))
+        seed, imports = self.existing("seed"), self.imports()
         if self.get("first_token") and secret is None and max(len(peers), self.get("expect")) > 1:
             self.wrong("first_token", "requires --secret-file, from which all nodes derive the same token")
         remove_dead_after_ms, runs_max, expect = self.absence_ms("remove_dead_after"), self.runs_max(), self.expect()
@@ -476,7 +487,7 @@ class _SettingsReader(ValueReader):
         if not self.get("peers") and not self.get("join"):
             self.wrong(
                 "peers",
-                "required: the HOST:PORT of every node of the cluster, including this one, separated by commas; "
+                "required: the host of every node of the cluster, including this one, separated by commas; "
                 "or --join with a member of a running cluster",
             )
         return self.addresses("peers")
@@ -500,7 +511,7 @@ class _SettingsReader(ValueReader):
 
     def dialable(self, key: str, text: str) -> str:
         try:
-            host, port = split_address(text)
+            host, port = split_address(with_port(text, PEER_PORT))
         except ValueError as error:
             self.wrong(key, str(error))
             return ""
@@ -545,22 +556,16 @@ class _SettingsReader(ValueReader):
         return self.finder.own_folder(folder, self_address) if may_have_moved else folder
 
     def http(self, self_address: str) -> str:
-        given = self.get("http")
+        given = with_port(self.get("http"), PEER_PORT + HTTP_PORT_OFFSET)
         try:
-            http = join_address(*split_address(given)) if given else beside(self_address, HTTP_PORT_OFFSET)
+            return join_address(*split_address(given)) if given else beside(self_address, HTTP_PORT_OFFSET)
         except ValueError as error:
             self.wrong("http", f"{error}{'' if given else ': give --http HOST:PORT'}")
             return ""
-        if http and not is_loopback(split_address(http)[0]):
-            self.warn(
-                OPEN_HTTP,
-                f"without an access token, anyone who can reach {http} can run commands on all nodes",
-            )
-        return http
 
-    def secret(self, environ: Mapping[str, str], addresses: tuple[str, ...]) -> bytes | None:
+    def secret(self, environ: Mapping[str, str], exposed: list[str]) -> bytes | None:
+        """Read the secret. `exposed`: the addresses of the settings that other hosts may reach."""
         secret = self.given_secret(environ)
-        exposed = [address for address in addresses if address and not is_loopback(split_address(address)[0])]
         if secret is None and exposed and not self.problems_with("secret_file"):
             if self.get("insecure"):
                 self.warn(
@@ -571,7 +576,7 @@ class _SettingsReader(ValueReader):
                 self.wrong(
                     "secret_file",
                     f"required because {exposed[0]} is not a loopback address: write the same secret to a file on each "
-                    "host (openssl rand -hex 32) and give --secret-file, or give --insecure",
+                    "host (openssl rand -hex 32) and give --secret-file",
                 )
         if secret is not None and len(secret) < SECRET_BYTES_ADVISED:
             self.warn(
@@ -622,29 +627,31 @@ class _SettingsReader(ValueReader):
             self.warn("readable_secret", warning)
         return secret
 
-    def tls(self, secret: bytes | None, peers: tuple[str, ...]) -> dict[str, Any]:
+    def tls(self, secret: bytes | None, peers: tuple[str, ...], data_dir: Path, *, is_exposed: bool) -> dict[str, Any]:
         """Return the fields of `Settings` for TLS, and the second secret."""
         files = {key: self.existing(key) for key in ("tls_cert", "tls_key", "tls_ca")}
         for has, lacks in (("cert", "key"), ("key", "cert"), ("ca", "cert")):
             if self.get(f"tls_{has}") and not self.get(f"tls_{lacks}"):
                 self.wrong(f"tls_{has}", f"requires --tls-{lacks}")
         second = self.second_secret(secret)
-        names = self.tls_auto(secret, second, peers)
-        return files | {"second_secret": second, "tls": self.get("tls"), "tls_names": names}
+        mode = self.get("tls") or ("off" if self.get("tls_cert") else kept_tls(data_dir))
+        is_default = not mode and is_exposed and secret is not None and not self.get("insecure")
+        mode = "auto" if is_default else mode or "off"
+        if mode != "auto" and self.get("tls_name"):
+            self.wrong("tls_name", "requires --tls auto")
+        names = self.tls_auto(secret, second, peers) if mode == "auto" else ()
+        return files | {"second_secret": second, "tls": mode, "may_drop_tls": is_default, "tls_names": names}
 
     def tls_auto(self, secret: bytes | None, second_secret: bytes | None, peers: tuple[str, ...]) -> tuple[str, ...]:
         """Check the settings of --tls auto. Returns the further names of the certificate."""
         names: tuple[str, ...] = tuple(self.get("tls_name"))
-        if self.get("tls") != "auto":
-            if names:
-                self.wrong("tls_name", "requires --tls auto")
-            return ()
         if self.get("tls_cert"):
             self.wrong("tls", "auto issues its own certificate; leave out either this or --tls-cert")
         make = "write a random one to a file (openssl rand -hex 32), and give the same to all nodes"
         if secret is None and not self.problems_with("secret_file"):
             reason = f"auto needs --secret-file, from which the authority is derived: {make}"
             self.wrong("tls", advised(reason, change_setting("--secret-file").of("member")))
+        make += "" if self.get("tls") else "; for a cluster that runs without TLS, give --tls off"
         for key, each in (("secret_file", secret), ("second_secret_file", second_secret)):
             if each is not None and len(each) < TLS_SECRET_BYTES_MIN:
                 why = f"--tls auto needs at least {TLS_SECRET_BYTES_MIN}, because its authority is derived from it"
@@ -686,13 +693,13 @@ class _SettingsReader(ValueReader):
         return text
 
     def sign_in(self, secret: bytes | None) -> ProxySignIn:
-        sign_in = read_sign_in(self.get, self.wrong, self.secret_in("proxy_secret_file"))
+        sign_in = read_sign_in(self.get, self.wrong, self.secret_in("proxy_secret_file") or b"")
         make = "write a new one to the file (openssl rand -hex 32)"
-        if sign_in.secret is None:
-            if sign_in.networks:
-                risk = "every program and job at an address of --trusted-proxies can name any user"
-                advice = "let the proxy send a secret, and give --proxy-secret-file"
-                self.warn("no_proxy_secret", advised(f"{risk}; {advice}", change_setting("--proxy-secret-file")))
+        if not sign_in.secret:
+            if sign_in.networks and not self.get("proxy_secret_file"):
+                how = "write one to a file (openssl rand -hex 32), and let the proxy send it as the Basic password"
+                reason = f"requires --proxy-secret-file, because an address does not prove who sends: {how}"
+                self.wrong("trusted_proxies", advised(reason, change_setting("--proxy-secret-file")))
         elif secret is not None and sign_in.secret == without_byte_order_mark(secret).strip():
             self.wrong("proxy_secret_file", f"has the secret of the cluster, which a proxy must not know; {make}")
         elif len(sign_in.secret) < SECRET_BYTES_ADVISED:

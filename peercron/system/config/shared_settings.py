@@ -111,7 +111,7 @@ COMPARED: Final[Mapping[str, Shared]] = {
     "proxy_groups_header": Shared(lambda each: each.sign_in.groups_header.lower(), _SIGN_IN, _RUNNERS, may_differ=True),
     "proxy_scopes": Shared(_scopes, _SIGN_IN, _RUNNERS, may_differ=True),
     "proxy_secret_file": Shared(
-        lambda each: (each.sign_in.secret or b"").hex(), _SIGN_IN, _RUNNERS, may_differ=True, is_secret=True
+        lambda each: each.sign_in.secret.hex(), _SIGN_IN, _RUNNERS, may_differ=True, is_secret=True
     ),
 }
 #: A new member needs these too. They are not compared: members refuse a node that differs, or they are paths or lists

@@ -13,6 +13,8 @@ from peercron.first_use import lazy_pattern
 from peercron.system.redaction.credentials import shown_address
 
 PORT_MAX = 65_535
+#: The default port on which the nodes talk to each other.
+PEER_PORT = 7_400
 #: A node splits its own address for each run.
 ADDRESSES_KEPT = 16
 LOOPBACK = "127.0.0.1"
@@ -57,6 +59,18 @@ def _checked_host(text: str, host: str) -> str:
 def join_address(host: str, port: int) -> str:
     """Return the canonical text of an address. `split_address` reverses it."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def with_port(text: str, port: int) -> str:
+    """Add the port to a host that is given alone. Any other text stays as it is.
+
+    >>> [with_port(each, 7400) for each in ("a", "::1", "[::1]", "a:81", "81")]
+    ['a:7400', '[::1]:7400', '[::1]:7400', 'a:81', '81']
+    """
+    text = text.strip()
+    if is_ip_address(text):
+        return join_address(text, port)
+    return text if not text or text.isdigit() or ":" in text.rpartition("]")[2] else f"{text}:{port}"
 
 
 def beside(address: str, offset: int) -> str:

@@ -29,6 +29,11 @@ class Sender(Enum):
     OTHER_HOST = auto()
 
 
+def trusted_senders(*, with_other_hosts: bool) -> frozenset[Sender]:
+    """Return the senders that need no credential."""
+    return frozenset({Sender.OWN_USER, Sender.OTHER_HOST} if with_other_hosts else {Sender.OWN_USER})
+
+
 class _End(NamedTuple):
     host: IPv4Address | IPv6Address
     port: int

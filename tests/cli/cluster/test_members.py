@@ -44,7 +44,7 @@ def test_add_reports_an_existing_member(cluster: Shell) -> None:
 
 
 def test_add_refuses_invalid_addresses_and_taken_names(cluster: Shell) -> None:
-    assert cluster("member", "add", "nowhere").exit_code == 2
+    assert cluster("member", "add", "no where").exit_code == 2
     assert cluster("member", "add", "a:1", "--name", "n1").exit_code == 6
 
 
@@ -53,7 +53,7 @@ def test_remove_accepts_members_and_invitations(cluster: Shell) -> None:
     assert output == "member w removed; to join again, it must start with --join and an empty --data-dir\n"
     assert "beef" not in cluster.node.state.seats
     assert cluster("member", "remove", "w").exit_code == 3
-    cluster.ok("member", "add", "10.0.0.4:7400")
+    cluster.ok("member", "add", "10.0.0.4")
     assert cluster.ok("member", "remove", "10.0.0.4:7400") == "the invitation of 10.0.0.4:7400 is withdrawn\n"
 
 

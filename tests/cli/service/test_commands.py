@@ -10,6 +10,7 @@ import pytest
 
 from peercron.cli.service.unit_files import SHIPPED
 from peercron.formats.api.credentials import with_pin
+from peercron.system.config.kept_tls import kept_tls
 
 ENV, SECRET, SECOND = "/etc/peercron/peercron.env", "/etc/peercron/secret", "/etc/peercron/second-secret"
 UNIT = "/etc/systemd/system/peercron.service"
@@ -20,7 +21,7 @@ NO_RESTART = ["systemctl enable peercron.service", "systemctl start peercron.ser
 
 
 @pytest.fixture
-def by_hand(host):
+def by_hand(host, monkeypatch):
     """Return a host that was set up as the manual of 0.4.0 said."""
     for path in SHIPPED.glob("*.s*"):
         content = path.read_bytes().replace(b"=%t/credentials/%n/", b"=%d/")
@@ -28,6 +29,8 @@ def by_hand(host):
         host.write(f"/etc/systemd/system/{path.name}", content, 0o644)
     host.write(ENV, b"# ours\nPEERCRON_PEERS=a:7400,b:7400,c:7400\n#PEERCRON_DC=fra\nDB='x y'", 0o640)
     host.write(SECRET, b"short but in use", 0o600)
+    host.write("/var/lib/peercron/identity.json", b'{"cluster": "peercron-0"}', 0o600)
+    monkeypatch.setattr("peercron.system.config.settings.kept_tls", lambda folder: kept_tls(host.path(str(folder))))
     host.failing.clear()
     return host
 
@@ -150,7 +153,8 @@ def test_only_root_can_read_the_secret_of_a_proxy_and_a_new_member_needs_it_too(
     assert (host.read_text(path).strip(), host.path(path).stat().st_mode & 0o777) == (NEW, 0o600)
     assert f"LoadCredential=proxy-secret:{path}" in host.read_text(drop_in)
     assert "--proxy-secret-file FILE" in host.attempt_service("join-command", "d").stdout
-    host.install("--proxy-secret-file", "")
+    assert "requires --proxy-secret-file" in host.refusal("--proxy-secret-file", "")
+    host.install("--proxy-secret-file", "", "--trusted-proxies", "", "--proxy-user-header", "")
     assert (host.path(path).exists(), host.path(drop_in).exists()) == (False, False)
 
 
@@ -181,7 +185,7 @@ def test_a_worker_gets_urls_and_a_private_token(host):
 @pytest.mark.parametrize(
     ("arguments", "stdin", "expected"),
     [
-        ([], "", "required: the HOST:PORT"),
+        ([], "", "required: the host"),
         (["--peers", "b,c"], "", "none of --peers is this host"),
         (["--peers", "a,a"], "", "--peers: a:7400 is given twice"),
         (["--peers", "a", "--dc", "x\nPEERCRON_TLS=off"], "", "--dc: must not contain control characters"),

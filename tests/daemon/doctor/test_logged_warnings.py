@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import peercron
-from peercron.core.service_steps import JOIN_ANEW, advised, remove
+from peercron.core.service_steps import JOIN_ANEW, advised, change_setting, remove
 from peercron.daemon.doctor.logged_warnings import (
     EXPLANATIONS,
     RECENT_MS,
@@ -57,8 +57,15 @@ def test_a_problem_is_reported_as_long_as_it_matters(event: str, age_ms: int, is
 def test_an_advice_that_would_harm_a_healed_cluster_is_dropped() -> None:
     wiped = problem("peer_refused", origin="c:7400", reason=advised("its data is new", remove("c"), JOIN_ANEW))
     other, lost = problem("peer_refused", origin="c:7400", reason="wrong secret"), problem("majority_lost")
-    assert still_open([wiped, other, lost], has_leader=False, absent=["c"]) == [wiped, other, lost]
-    assert still_open([wiped, other, lost], has_leader=True, absent=["b"]) == [other]
+    assert still_open([wiped, other, lost], has_leader=False, absent=["c"], uses_tls=False) == [wiped, other, lost]
+    assert still_open([wiped, other, lost], has_leader=True, absent=["b"], uses_tls=False) == [other]
+
+
+def test_the_try_of_a_new_node_with_tls_is_no_problem_of_a_whole_cluster_without_tls() -> None:
+    tried = [problem("peer_refused", origin="d", reason=advised("the peer uses TLS", change_setting("--tls")))]
+    assert still_open(tried, has_leader=True, absent=[], uses_tls=False) == []
+    assert still_open(tried, has_leader=True, absent=["c"], uses_tls=False) == tried
+    assert still_open(tried, has_leader=True, absent=[], uses_tls=True) == tried
 
 
 def test_other_errors_are_warnings_and_other_warnings_are_notes() -> None:

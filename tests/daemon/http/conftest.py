@@ -54,6 +54,7 @@ from peercron.views.problems.problem import PlanningStop
 from tests.core.builders import run_row
 from tests.daemon.http.fake_history import FakeHistory
 from tests.daemon.http.openapi_check import check_exchange
+from tests.proxy_secret import proxy_secret_in
 from tests.reserved_ports import free_port
 
 NOW_MS = 1_800_000_000_000
@@ -322,6 +323,8 @@ async def start_site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIt
 
         async def start(name: str = "n1", **flags: Any) -> Site:
             peer, http = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
+            if flags.get("trusted_proxies"):
+                flags.setdefault("proxy_secret_file", proxy_secret_in(tmp_path))
             settings = load({"peers": peer, "self": peer, "name": name, "http": http} | flags, {})
             (tmp_path / name).mkdir()
             node = FakeNode(settings, state, tmp_path / name, watch)

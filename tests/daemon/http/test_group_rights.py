@@ -12,8 +12,9 @@ from peercron.daemon.http.group_rights import GroupRights
 from peercron.errors import NoLeader
 from peercron.formats.api.frames import PATH, RequestFrame, Requests, Responses
 from tests.daemon.http.test_reverse_proxies import BEARER, SIGN_IN, with_token
+from tests.proxy_secret import FROM_PROXY
 
-ADA = {"X-User": "ada@shop.example", "X-Groups": "all-staff, shop-devs"}
+ADA = {"X-User": "ada@shop.example", "X-Groups": "all-staff, shop-devs"} | FROM_PROXY
 PERSONAL = "/v1/tokens:personal"
 
 
@@ -50,7 +51,7 @@ async def test_the_rights_follow_allow_at_once(shop, ada):
 
 async def test_a_star_allows_everybody_who_has_signed_in(shop):
     await allow(shop, {"*": ["data"]})
-    assert (await put(shop, {"X-User": "bob"}), await put(shop, {})) == (200, 401)
+    assert (await put(shop, {"X-User": "bob"} | FROM_PROXY), await put(shop, {})) == (200, 401)
 
 
 async def test_an_open_stream_loses_each_namespace_that_is_withdrawn(shop, ada):
@@ -112,7 +113,7 @@ async def test_only_a_sign_in_with_rights_gives_a_personal_token_and_that_makes_
     site, admin = await start_site(**SIGN_IN), ADA | {"X-Groups": "ops"}
     assert (await site.ask("POST", PERSONAL, headers=admin)).status == 409
     token = await token_of(await with_token(site), admin)
-    for headers, status in ((token, 400), (token | admin, 400), (BEARER, 400), (ADA, 403)):
+    for headers, status in ((token, 400), (admin | token, 403), (BEARER, 400), (ADA, 403)):
         assert (await site.ask("POST", PERSONAL, headers=headers)).status == status
     assert (await site.ask("POST", "/v1/tokens", {"name": "x", "scopes": ["read"]}, headers=token)).status == 403
 

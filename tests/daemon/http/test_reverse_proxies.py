@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 from pathlib import Path
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 from peercron.errors import ConfigError
 from peercron.formats.api.credentials import digest_of, fresh_token
 from peercron.system.config.settings import load
+from tests.proxy_secret import FROM_PROXY, SECRET, basic, proxy_secret_in
 
 SIGN_IN = {
     "trusted_proxies": "127.0.0.1",
@@ -30,7 +30,7 @@ async def with_token(site):
 
 async def test_a_group_can_get_the_metrics_alone(start_site):
     site = await with_token(await start_site(**SIGN_IN | {"proxy_scopes": "scrapers=metrics"}))
-    user = {"X-User": "prometheus", "X-Groups": "scrapers"}
+    user = {"X-User": "prometheus", "X-Groups": "scrapers"} | FROM_PROXY
     assert [(await site.get(path, headers=user)).status for path in ("/metrics", "/v1/jobs")] == [200, 403]
 
 
@@ -84,30 +84,24 @@ async def test_a_client_can_restore_the_encoding_of_its_path_and_nothing_else(si
     ],
 )
 async def test_a_user_has_the_scopes_of_their_groups(start_site, groups, scopes):
-    site, user = await with_token(await start_site(**SIGN_IN)), {"X-User": "ada", "X-Groups": groups}
+    site, user = await with_token(await start_site(**SIGN_IN)), {"X-User": "ada", "X-Groups": groups} | FROM_PROXY
     assert (await site.get("/v1/status", headers=user)).json["scopes"] == scopes
-    assert await status_of_write(site, user | {"Authorization": "Bearer of-the-proxy"}) == (
-        200 if "data" in scopes else 403
-    )
+    assert await status_of_write(site, user) == (200 if "data" in scopes else 403)
 
 
 async def test_a_user_without_a_scope_is_refused_also_while_there_are_no_tokens(start_site):
-    answer = await (await start_site(**SIGN_IN)).get("/v1/status", headers={"X-User": "ada", "X-Groups": "guests"})
+    answer = await (await start_site(**SIGN_IN)).get(
+        "/v1/status", headers={"X-User": "ada", "X-Groups": "guests"} | FROM_PROXY
+    )
     assert (answer.status, "user ada has none" in answer.json["detail"]) == (403, True)
-
-
-async def test_an_invented_token_gives_a_user_no_scopes_while_there_are_no_tokens(start_site):
-    site, user = await start_site(**SIGN_IN), {"X-User": "ada", "X-Groups": "staff"} | BEARER
-    assert await status_of_write(site, user) == 403
-    assert (await site.get("/v1/status", headers=user)).json["scopes"] == ["metrics", "read"]
-    body = {"name": "ops", "scopes": ["admin"], "digest": digest_of(TOKEN).hex()}
-    assert (await site.ask("POST", "/v1/tokens", body, headers=user)).status == 403
-    assert (await site.ask("POST", "/v1/tokens", body, headers=user | {"X-Groups": "ops"})).status == 201
 
 
 async def test_the_headers_count_only_from_a_trusted_address(start_site):
     site = await with_token(await start_site(**SIGN_IN | {"trusted_proxies": "10.0.0.0/24"}))
-    assert await status_of_write(site, {"X-User": "ada", "X-Groups": "ops", "X-Forwarded-For": "10.0.0.5"}) == 401
+    assert (
+        await status_of_write(site, {"X-User": "ada", "X-Groups": "ops", "X-Forwarded-For": "10.0.0.5"} | FROM_PROXY)
+        == 401
+    )
 
 
 @pytest.mark.parametrize(
@@ -115,20 +109,19 @@ async def test_the_headers_count_only_from_a_trusted_address(start_site):
     [
         ([("X-Groups", "staff")], 400),
         ([("X-User", "root")], 400),
-        ([("Authorization", f"Bearer {fresh_token()}")], 401),
         ([("Origin", "http://other.example")], 403),
         ([("Host", "rebound.example")], 421),
     ],
 )
 async def test_a_user_is_refused_if_the_request_is_in_doubt(start_site, more, status):
     site = await with_token(await start_site(**SIGN_IN))
-    assert await status_of_write(site, [("X-User", "ada"), ("X-Groups", "ops"), *more]) == status
+    assert await status_of_write(site, [("X-User", "ada"), ("X-Groups", "ops"), *FROM_PROXY.items(), *more]) == status
 
 
 async def test_the_operations_of_a_batch_have_the_user_of_the_batch(start_site):
     site = await with_token(await start_site(**SIGN_IN))
     body = {"operations": [{"method": "PUT", "path": "/v1/state/default/k", "body": "1"}]}
-    answer = await site.ask("POST", "/v1/batch", body, headers={"X-User": "ada", "X-Groups": "dev"})
+    answer = await site.ask("POST", "/v1/batch", body, headers={"X-User": "ada", "X-Groups": "dev"} | FROM_PROXY)
     assert [each["status"] for each in answer.json["responses"]] == [200]
 
 
@@ -139,29 +132,21 @@ async def test_the_operations_of_a_batch_have_the_user_of_the_batch(start_site):
         ({"trusted_proxies": None}, "requires --trusted-proxies"),
         ({"proxy_groups_header": None}, "group ops requires --proxy-groups-header"),
         ({"trusted_proxies": "proxy.example"}, "must be IP addresses or networks"),
-        ({"trusted_proxies": "0.0.0.0/0"}, "anyone could then name any user"),
+        ({"trusted_proxies": "0.0.0.0/0"}, "not all addresses"),
         ({"proxy_scopes": "ops=root"}, "must be one of read, "),
         ({"proxy_user_header": "X User"}, "must be the name of a header"),
         ({"peers": "127.0.0.1:7400,127.0.0.1:7401"}, "requires --secret-file"),
     ],
 )
-def test_incomplete_settings_are_refused(changes, message):
+def test_incomplete_settings_are_refused(changes, message, secret_file):
+    changes = {"proxy_secret_file": secret_file} | changes
     with pytest.raises(ConfigError, match=message):
         load({"peers": "127.0.0.1:7400", "self": "127.0.0.1:7400"} | SIGN_IN | changes, {})
 
 
-SECRET = "the secret of the proxy"
-
-
-def basic(login):
-    return f"Basic {base64.b64encode(login.encode()).decode()}"
-
-
 @pytest.fixture
 def secret_file(tmp_path):
-    (path := tmp_path / "proxy-secret").touch(0o600)
-    path.write_text(f"{SECRET}\n")
-    return str(path)
+    return proxy_secret_in(tmp_path)
 
 
 async def test_with_a_secret_only_the_proxy_can_name_a_user(start_site, secret_file):
@@ -176,11 +161,9 @@ async def test_with_a_secret_only_the_proxy_can_name_a_user(start_site, secret_f
     assert await status_of_write(site, {"Authorization": basic(f"ada:{SECRET}")}) == 401
 
 
-async def test_the_doctor_warns_of_a_proxy_without_a_secret(start_site, secret_file):
-    sites = [await start_site(**SIGN_IN), await start_site("n2", **SIGN_IN, proxy_secret_file=secret_file)]
-    texts = [(await site.get("/v1/doctor")).text for site in sites]
-    assert ["can name any user" in text for text in texts] == [True, False]
-    assert SECRET.encode().hex() not in texts[1]
+async def test_the_doctor_does_not_show_the_secret_of_the_proxy(start_site):
+    answer = await (await start_site(**SIGN_IN)).get("/v1/doctor")
+    assert (answer.status, SECRET.encode().hex() in answer.text) == (200, False)
 
 
 def test_the_secret_of_a_proxy_is_long_and_not_that_of_the_cluster(secret_file):
@@ -194,7 +177,7 @@ def test_the_secret_of_a_proxy_is_long_and_not_that_of_the_cluster(secret_file):
 
 @pytest.mark.parametrize(("size", "status"), [(32 * 1024, 200), (32 * 1024 + 1, 400), (70_000, 400)])
 async def test_a_user_may_have_32_kib_of_groups_and_learns_what_to_do_beyond(start_site, size, status):
-    site, user = await start_site(**SIGN_IN), {"X-User": "ada", "X-Groups": ",ops".rjust(size, "x")}
+    site, user = await start_site(**SIGN_IN), {"X-User": "ada", "X-Groups": ",ops".rjust(size, "x")} | FROM_PROXY
     async with site.session.get(f"{site.url}/v1/jobs", headers=user) as answer:
         assert (answer.status, "only the groups that peercron needs" in await answer.text()) == (status, status != 200)
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.proxy_secret import FROM_PROXY
 from tests.teams.cluster import ADMIN_TOKEN, Cluster
 from tests.teams.requests import request
 
@@ -130,7 +131,7 @@ def test_a_job_that_an_administrator_has_applied_keeps_its_lock_and_condition(ad
 
 
 def test_a_read_that_waits_for_default_does_not_go_on_with_the_rights_of_a_team(admin):
-    cluster, person = admin.cluster, {"User": "ann", "Groups": "devs"}
+    cluster, person = admin.cluster, {"User": "ann", "Groups": "devs"} | FROM_PROXY
     admin.ok("putKey", "old", namespace="default", key="stock")
     for name in ("default", "shop"):
         admin.ok("putNamespace", {"allow": {"devs": ["read"]}}, namespace=name)

@@ -32,7 +32,7 @@ pytestmark = pytest.mark.usefixtures("idle_time")
 def settings_of(folder: Path, address: str, expect: int = 3) -> Settings:
     return load(
         {"peers": "app:7400", "self": address, "expect": str(expect), "data_dir": str(folder / address)},
-        {"PEERCRON_SECRET": SECRET},
+        {"PEERCRON_SECRET": SECRET, "PEERCRON_TLS": "off"},
     )
 
 

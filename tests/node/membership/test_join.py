@@ -85,7 +85,9 @@ class Stage:
     async def join(
         self, *addresses: str, secret: str = SECRET, certificates: NodeCertificates | None = None, **flags: str
     ) -> Settings:
-        settings = load({"join": ",".join(addresses), "self": self.own} | flags, {"PEERCRON_SECRET": secret})
+        settings = load(
+            {"join": ",".join(addresses), "self": self.own, "tls": "off"} | flags, {"PEERCRON_SECRET": secret}
+        )
         ids = iter(("cafe", "babe"))
         async with asyncio.timeout(20):
             return await join(settings, self.data_dir, ids.__next__, certificates)
@@ -274,13 +276,13 @@ async def test_only_three_rejections_in_a_row_are_final(
         YES,
     ]
 
-    async def ask(*_: object) -> Mapping[str, Any]:
+    async def ask(*_: object, **_more: object) -> Mapping[str, Any]:
         answer = answers.pop(0)
         if isinstance(answer, Exception):
             raise answer
         return answer
 
-    monkeypatch.setattr(joining, "ask_member", ask)
+    monkeypatch.setattr(joining, "ask_as_new_node", ask)
     if is_final:
         with pytest.raises(PeerRejected, match=r"^m:1: not a peercron member$"):
             await stage.join("m:1")

@@ -11,8 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from peercron.errors import ConfigError
+from peercron.node.data_dir import DataDir
 from peercron.system.config.fields import FIELDS
-from peercron.system.config.settings import OPEN_HTTP, Settings, load
+from peercron.system.config.kept_tls import keep_tls
+from peercron.system.config.settings import Settings, load
 from peercron.system.config.timeouts import PROFILES
 
 LOOPBACK = "127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402"
@@ -80,7 +82,7 @@ def test_join_requires_the_address_of_this_node() -> None:
     assert (settings.name, settings.name_given) == ("127.0.0.1-7403", False)
     assert "cannot be derived from --join" in problems(join="127.0.0.1:7400")["--self"]
     assert "give only one of them" in problems(join="127.0.0.1:7400", peers=LOOPBACK, self="127.0.0.1:7400")["--join"]
-    assert "HOST:PORT" in problems(join="nowhere", self="127.0.0.1:7400")["--join"]
+    assert "HOST:PORT" in problems(join="7400", self="127.0.0.1:7400")["--join"]
 
 
 @pytest.mark.parametrize(
@@ -161,7 +163,7 @@ def test_peers_are_required() -> None:
 @pytest.mark.parametrize(
     ("peers", "expected"),
     [
-        ("a", "HOST:PORT"),
+        (":7400", "HOST:PORT"),
         ("a:x", "port"),
         ("127.0.0.1:1,127.0.0.1:1", "twice"),
         ("0.0.0.0:7400", "cannot connect"),
@@ -173,7 +175,7 @@ def test_invalid_peers_are_reported(peers: str, expected: str) -> None:
 
 
 def test_all_problems_are_reported_at_once() -> None:
-    found = problems({"PEERCRON_DURABILITY": "maybe"}, peers="a:x", profile="lam", http="nowhere", role="leader")
+    found = problems({"PEERCRON_DURABILITY": "maybe"}, peers="a:x", profile="lam", http="8400", role="leader")
     assert set(found) == {"--peers", "--profile", "--http", "--role", "PEERCRON_DURABILITY"}
     assert "did you mean lan?" in found["--profile"]
 
@@ -181,7 +183,7 @@ def test_all_problems_are_reported_at_once() -> None:
 def test_a_secret_is_required_beyond_loopback() -> None:
     message = problems(peers="a:7400", local=("a",))["--secret-file"]
     assert "a:7400 is not a loopback address" in message
-    assert "--insecure" in message
+    assert "give --secret-file" in message
 
 
 def test_a_secret_is_required_for_http_beyond_loopback_too() -> None:
@@ -193,13 +195,8 @@ def test_insecure_causes_a_warning() -> None:
     assert "no_secret" in [warning.code for warning in settings.warnings]
 
 
-def test_open_http_causes_a_warning(secret_file: str) -> None:
-    settings = configure(peers="a:7400", secret_file=secret_file, local=("a",))
-    assert OPEN_HTTP in [warning.code for warning in settings.warnings]
-
-
 def test_a_secret_can_come_from_the_environment(secret_file: str) -> None:
-    environ = {"PEERCRON_SECRET": " a-secret-of-good-length \n"}
+    environ = {"PEERCRON_SECRET": " a-secret-of-good-length \n", "PEERCRON_TLS": "off"}
     assert configure(environ, peers="a:1", local=("a",)).secret == b"a-secret-of-good-length"
     assert configure(environ, peers="a:1", local=("a",), secret_file=secret_file).secret == (b"0123456789abcdef" * 2)
     both = problems(environ | {"PEERCRON_SECRET_FILE": secret_file}, peers="a:1", local=("a",))
@@ -211,14 +208,14 @@ def test_a_blank_secret_in_the_environment_is_no_secret() -> None:
 
 
 def test_a_secret_has_the_same_bytes_in_the_environment_and_in_a_file(tmp_path: Path) -> None:
-    (tmp_path / "secret").write_bytes(b"not UTF-8: \xe4")
-    in_environment = {"PEERCRON_SECRET": os.fsdecode(b"not UTF-8: \xe4")}
+    (tmp_path / "secret").write_bytes(b"not UTF-8: \xe4" * 3)
+    in_environment = {"PEERCRON_SECRET": os.fsdecode(b"not UTF-8: \xe4" * 3)}
     of_file = configure(peers="a:1", local=("a",), secret_file=str(tmp_path / "secret")).secret
     assert configure(in_environment, peers="a:1", local=("a",)).secret == of_file
 
 
 def test_a_secret_is_never_shown() -> None:
-    settings = configure({"PEERCRON_SECRET": "hush-hush-hush-hush"}, peers="a:1", local=("a",))
+    settings = configure({"PEERCRON_SECRET": "hush" * 8}, peers="a:1", local=("a",))
     assert "hush" not in repr(settings)
 
 
@@ -236,7 +233,7 @@ def test_a_file_that_cannot_be_looked_up_is_reported() -> None:
 def test_weak_secrets_cause_warnings(tmp_path: Path) -> None:
     (tmp_path / "short").write_text("short")
     (tmp_path / "short").chmod(0o644)
-    warnings = configure(peers="a:1", local=("a",), secret_file=str(tmp_path / "short")).warnings
+    warnings = configure(peers="a:1", local=("a",), secret_file=str(tmp_path / "short"), tls="off").warnings
     assert any("short" in warning.text for warning in warnings)
     assert any("every user" in warning.text for warning in warnings)
 
@@ -256,7 +253,7 @@ def test_the_default_http_port_must_exist() -> None:
 def test_http_on_all_addresses_is_advertised_with_the_host_of_self(secret_file: str) -> None:
     settings = configure(peers="a:7400", http="0.0.0.0:80", secret_file=secret_file, local=("a",))
     assert settings.http == "0.0.0.0:80"
-    assert settings.http_url == "http://a:80"
+    assert settings.http_url == "https://a:80"
 
 
 def test_tls_needs_certificate_and_key(tmp_path: Path) -> None:
@@ -396,3 +393,52 @@ def test_a_node_can_limit_lost_after() -> None:
     assert configure(**at).lost_after_max_ms == 30 * 86_400_000
     assert configure(**at, lost_after_max="0s").lost_after_max_ms == 0
     assert "--lost-after-max" in problems(**at, lost_after_max="long")
+
+
+def test_a_host_alone_has_the_default_port(secret_file: str) -> None:
+    settings = configure(peers="a,b:7401,::1,[::2]", http="0.0.0.0", secret_file=secret_file, local=("a",))
+    assert settings.peers == ("a:7400", "b:7401", "[::1]:7400", "[::2]:7400")
+    assert (settings.self_address, settings.http) == ("a:7400", "0.0.0.0:8400")
+    joining = configure(join="a", secret_file=secret_file, self="d")
+    assert (joining.join, joining.self_address) == (("a:7400",), "d:7400")
+    assert "is not HOST:PORT" in problems(peers="localhost", http="8400", local=("localhost",))["--http"]
+
+
+@pytest.mark.parametrize(
+    ("flags", "tls"),
+    [
+        ({"peers": "a,b,c"}, "auto"),
+        ({"join": "b", "self": "a"}, "auto"),
+        ({"peers": "localhost", "http": "0.0.0.0:8400"}, "auto"),
+        ({"peers": "a,b,c", "tls": "off"}, "off"),
+        ({"peers": "a,b,c", "insecure": True}, "off"),
+        ({"peers": "localhost"}, "off"),
+    ],
+)
+def test_a_new_node_that_other_hosts_can_reach_has_tls(secret_file: str, tmp_path: Path, flags, tls) -> None:
+    settings = configure(secret_file=secret_file, data_dir=str(tmp_path), local=("a", "localhost"), **flags)
+    assert (settings.tls, settings.may_drop_tls) == (tls, tls == "auto")
+
+
+@pytest.mark.parametrize(("had", "given"), [("auto", None), ("off", None), ("auto", "off"), ("off", "auto")])
+def test_a_member_keeps_its_setting_of_tls_until_it_gets_another(secret_file: str, tmp_path: Path, had, given) -> None:
+    flags = {"peers": "a,b,c", "secret_file": secret_file, "data_dir": str(tmp_path / "data"), "local": ("a",)}
+    with contextlib.closing(DataDir(tmp_path / "data")) as data_dir:
+        keep_tls(data_dir, had)
+        data_dir.found("peercron", "a:7400", ["a:7400"], lambda: "id")
+        first = configure(tls=given, **flags)
+        keep_tls(data_dir, first.tls)
+    for settings in (first, configure(**flags)):
+        assert (settings.tls, settings.may_drop_tls) == (given or had, False)
+
+
+def test_a_secret_that_is_too_short_for_tls_does_not_turn_it_off(tmp_path: Path) -> None:
+    environ, flags = {"PEERCRON_SECRET": "s" * 31}, {"peers": "a,b", "data_dir": str(tmp_path), "local": ("a",)}
+    assert "--tls off" in problems(environ, **flags)["--secret-file"]
+    assert configure(environ, tls="off", **flags).tls == "off"
+
+
+def test_a_trusted_proxy_needs_a_secret() -> None:
+    flags = {"trusted_proxies": "127.0.0.1", "proxy_user_header": "X-User", "proxy_scopes": "*=admin"}
+    found = problems(peers="localhost:7400", local=("localhost",), **flags)
+    assert "requires --proxy-secret-file" in found["--trusted-proxies"]

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 import msgspec
 from aiohttp import web
 
+from peercron.daemon.http.auth import refuse_strangers
 from peercron.daemon.http.endpoints import serves_response
 from peercron.daemon.http.request_parameters import Route
 from peercron.daemon.http.response import cacheable_response, content_etag
@@ -46,7 +47,11 @@ OPENAPI: web.AppKey[OpenApiContent] = web.AppKey("openapi", OpenApiContent)
 
 @serves_response(api.DESCRIBE)
 async def openapi(request: web.Request, _: NoQuery) -> web.Response:
-    """Read the OpenAPI description of all routes. Works without a leader. The ETag changes with the node's version."""
+    """Read the OpenAPI description of all routes. Works without a leader. The ETag changes with the node's version.
+
+    Other users and other hosts need an access token, with any scope.
+    """
+    refuse_strangers(request)
     document = request.app[OPENAPI]
     body = await document.content()
     return cacheable_response(request, body, document.etag, "application/json")

@@ -115,3 +115,9 @@ def tls_failure(error: Exception) -> str:
     """Return `reason_of` for the log of refused peers."""
     reason = reason_of(error)
     return advised(f"TLS: {reason}", reason)
+
+
+def is_without_tls(error: BaseException) -> bool:
+    """Return whether a handshake has failed because the other end speaks plain text."""
+    cause = getattr(error, "os_error", error)  # aiohttp keeps the error of ssl in this attribute
+    return isinstance(cause, ssl.SSLError) and cause.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")

@@ -197,6 +197,6 @@ def _start_command(settings: Settings, state: ClusterState, invite: Invite) -> s
     words += ["--secret-file", "FILE"] if settings.secret else ["--insecure"] if settings.insecure else []
     words += ["--cluster", settings.cluster] if settings.cluster != "peercron" else []
     words += ["--profile", settings.profile] if settings.profile != "lan" else []
-    words += ["--tls", "auto"] if settings.tls == "auto" else []
+    words += ["--tls", settings.tls] if settings.secret and not settings.tls_cert else []
     words += ["--tls-cert", "FILE", "--tls-key", "FILE", "--tls-ca", "FILE"] if settings.tls_cert else []
     return shlex.join(words)

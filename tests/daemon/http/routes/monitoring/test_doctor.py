@@ -11,16 +11,13 @@ import pytest
 
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import PlaceRun, RunJob
-from peercron.core.commands.tokens import CreateToken
 from peercron.core.limits import CLOCK_BOUND_MS
-from peercron.core.model.tokens import Scope
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.daemon.doctor import disk as disk_findings
 from peercron.daemon.doctor import node as node_findings
-from peercron.daemon.doctor.node import node_findings as findings_of
 from peercron.daemon.http.routes.monitoring import doctor
 from peercron.daemon.http.routes.monitoring.doctor import FINDINGS_PER_CHECK
-from peercron.system.config.settings import OPEN_HTTP, SettingsWarning
+from peercron.system.config.settings import SettingsWarning
 from peercron.system.telemetry.counters import Gauges
 from peercron.views.doctor import stalled_runs
 from tests.daemon.http.conftest import NOW_MS, Site
@@ -147,14 +144,6 @@ async def test_insecure_settings_are_found(site: Site) -> None:
         site.node.settings, warnings=(SettingsWarning("no_secret", "no secret"),), durability="memory"
     )
     assert await found(site) == {"insecure": "warning", "not_durable": "warning"}
-
-
-async def test_a_reachable_node_without_access_tokens_is_found(site: Site) -> None:
-    open_http = SettingsWarning(OPEN_HTTP, "other machines can reach HTTP")
-    site.node.settings = replace(site.node.settings, http="10.0.0.1:8400", warnings=(open_http,))
-    assert await found(site) == {"no_tokens": "warning"}
-    await site.node.do(CreateToken("ops", bytes(32), (Scope.ADMIN,)))
-    assert list(findings_of(site.node, NOW_MS)) == []
 
 
 async def test_jobs_of_users_that_the_node_cannot_become_are_found(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
