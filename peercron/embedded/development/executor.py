@@ -80,6 +80,9 @@ class InProcessExecutor:
             self._start(spec)
             self.extend(*key, lost_after_s)
 
+    def started_spec(self, run_id: str, token: int) -> AttemptSpec | None:
+        return self.running.get((run_id, token))
+
     def release(self, run_id: str, token: int) -> None:
         if (spec := self.ready.pop((run_id, token), None)) is not None:
             self._start(replace(spec, held=False))
