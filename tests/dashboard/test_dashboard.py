@@ -115,10 +115,11 @@ async def test_a_token_is_asked_for_and_decides_which_buttons_there_are(cluster,
     await enter(boss, "requires an access token")
     await page.click(".card button", "New token")
     await page.fill(f"{DIALOG} [name=name]", "eye")
+    await page.click(f"{DIALOG} [name=metrics]")
     await confirm(page, "Create")
     await page.says(DIALOG, "Copy the token eye")
     eye = {"Authorization": f"Bearer {await page.text(f'{DIALOG} code')}"}
-    assert node.request("GET", "/v1/status", headers=eye)[1]["scopes"] == ["metrics", "read"]
+    assert "token eye has metrics;" in node.request("GET", "/v1/status", headers=eye)[1]["detail"]
     assert await page.look("[document.cookie, JSON.stringify(localStorage).includes('pcr_')]") == ["", False]
 
 

@@ -139,6 +139,7 @@ async def creates_the_token_of_a_team(page):
     await visit(page, "access")
     await page.click("#view button", "New token")
     await page.fill(f"{DIALOG} [name=name]", "two-teams")
+    await page.click(f"{DIALOG} [name=read]")
     await page.fill(f"{DIALOG} [name=namespaces]", "shop, etl")
     await inspect(page, "new-token")
     await confirm(page, "Create")

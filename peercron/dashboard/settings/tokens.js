@@ -135,7 +135,7 @@ async function create() {
     field("Valid for", input({ name: "expires", placeholder: "90d; empty: for ever" }), { width: "half" }),
   ];
   const boxes = Object.entries(SCOPES).map(([name, meaning]) =>
-    checkbox(h("span", {}, h("b", {}, name), " ", muted(meaning)), { name, checked: name === "read" }),
+    checkbox(h("span", {}, h("b", {}, name), " ", muted(meaning)), { name }),
   );
   let secret = "";
   const created = await ask({

@@ -1,4 +1,4 @@
-"""Notes on secrets that a job has as text, or names in a way that is not replaced."""
+"""Notes on secrets that a job names in a way that is not replaced."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _PLACEHOLDER = lazy_pattern(
 
 
 def notes_on_secrets(task: Task) -> Iterator[str]:
-    """Yield a note for each text that looks as if it were replaced by a secret, and for a password in the URL."""
+    """Yield a note for each text that looks as if it were replaced by a secret."""
     if isinstance(task, HttpTask):
         yield from _notes_on_http(task)
     elif not isinstance(task, TcpTask | ApplicationTask):
@@ -35,8 +35,6 @@ def _notes_on_http(task: HttpTask) -> Iterator[str]:
             yield f"http.{key}: {found[0]} is sent as it stands; to read a secret on the node, {_reference_for(found)}"
     if found := _PLACEHOLDER.search(task.body.decode(errors="replace")):
         yield f"http: {found[0]} in the body is sent as it stands; only `url` and `headers` can have references"
-    if without_passwords(task.url) != task.url:
-        yield 'http.url: everybody with read access can see its password; write url = {file = "/path"}'
 
 
 def _reference_for(placeholder: re.Match[str]) -> str:

@@ -38,7 +38,6 @@ TRUE = 'shell = "true"\n'
         ('script = "#!/bin/sh\\npgrep -f nightdump"', "script: line 2: `pgrep` finds"),
         ('http = {url = "http://localhost/$TOKEN/a"}', "http.url: $TOKEN is sent as it stands"),
         ('http = {url = "http://localhost/", method = "POST", body = "$TOKEN"}', "http: $TOKEN in the body"),
-        ('http = {url = "http://ann:secret@localhost/"}', "http.url: everybody with read access"),
     ],
 )
 def test_a_note_without_a_cluster_is_one_of_a_plan(keys: str, note: str) -> None:

@@ -95,7 +95,7 @@ def test_an_invalid_reference_is_refused_at_its_key(job, key):
         ({"http": {"url": "http://a/", "headers": {"A": "Bearer ${TOKEN}"}}}, "http.headers.A: ${TOKEN} is sent as"),
         ({"http": {"url": "http://a/?key=$API_KEY"}}, "http.url: $API_KEY is sent as"),
         ({"http": {"url": "http://a/", "json": {"key": "${{ secrets.KEY }}"}}}, "http: ${{ secrets.KEY }} in the body"),
-        ({"http": {"url": "http://ann:hunter2@a/"}}, "http.url: everybody with read access"),
+        ({"http": {"url": "http://ann:hunter2@a/"}}, ""),
         ({"shell": "true", "env": {"A": "${A}"}}, "env.A: ${A} is passed as"),
         ({"http": {"url": "http://a/?$filter=x", "json": {"a": {"b": "5 US$"}}}}, ""),
         ({"shell": "echo ${TOKEN}"}, ""),
