@@ -12,6 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from peercron.clock import SystemClock
+from peercron.formats.api.credentials import root_credential, with_pin
+from peercron.system.net.tls.authority import Authority
 from tests.e2e.netns import Host, Network, namespace_command, unavailable_reason
 from tests.e2e.processes import wait_for
 
@@ -22,6 +25,7 @@ pytestmark = [
 ]
 
 NEW_ADDRESS = "10.99.0.77"
+SECRET = b"s" * 32
 
 
 class Site:
@@ -31,7 +35,7 @@ class Site:
         self._stack, self.folder = stack, folder
         self.hosts = stack.enter_context(Network(3)).hosts
         self.nodes: list[subprocess.Popen[bytes]] = []
-        (folder / "secret").write_text("s" * 32)
+        (folder / "secret").write_bytes(SECRET)
         for host in self.hosts:
             settings = Path("/etc/netns", host.namespace)
             settings.mkdir(parents=True)
@@ -72,10 +76,12 @@ class Site:
         ).stdout
 
     def peercron(self, host: Host, address: str, *words: str) -> str:
-        return self.run(host, sys.executable, "-m", "peercron", "--addr", f"{address}:8400", *words)
+        credential = root_credential(SECRET, "peercron", SystemClock().wall_ms())
+        token = f"PEERCRON_TOKEN={with_pin(credential, Authority(SECRET, 'peercron').pin)}"
+        return self.run(host, "env", token, sys.executable, "-m", "peercron", "--addr", f"{address}:8400", *words)
 
-    def wait_until_healthy(self, host: Host, address: str, *flags: str) -> None:
-        wait_for(lambda: " healthy " in self.peercron(host, address, *flags, "status"), f"a healthy {address}", 60)
+    def wait_until_healthy(self, host: Host, address: str) -> None:
+        wait_for(lambda: " healthy " in self.peercron(host, address, "status"), f"a healthy {address}", 60)
 
     def listening(self, host: Host) -> set[str]:
         return {line.split()[3] for line in self.run(host, "ss", "-Hltn").splitlines()}
@@ -115,16 +121,14 @@ def test_nodes_wait_for_their_ip_address_and_for_dns(site: Site) -> None:
     site.wait_until_healthy(one, "c")
 
 
-def test_a_lone_voter_opens_its_http_port_to_other_hosts_only_with_a_token(site: Site) -> None:
+def test_a_lone_voter_opens_both_ports_to_other_hosts(site: Site) -> None:
     own, other, _ = site.hosts
     site.name(own, a="127.0.1.1")
     site.start(own, "--peers", "a:7400", event="node_started")
     for host in (own, other):
         site.set_address(host, host.address)
-    wait_for(lambda: f"{own.address}:7400" in site.listening(own), "the port with the secret")
-    assert f"{own.address}:8400" not in site.listening(own)
-    site.peercron(own, "a", "token", "create", "ops", "--scope", "admin", "--out", "token")
-    site.wait_until_healthy(other, own.address, "--token-file", "token")
+    wait_for(lambda: f"{own.address}:7400" in site.listening(own), "the port of the peers")
+    site.wait_until_healthy(other, own.address)
 
 
 def test_a_joined_node_takes_the_new_address_of_its_host_and_keeps_its_run(site: Site) -> None:

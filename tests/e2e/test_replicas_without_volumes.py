@@ -114,8 +114,9 @@ def test_an_update_that_stops_the_old_replicas_when_the_new_ones_serve_keeps_a_d
 
 
 @pytest.mark.root
-def test_a_new_replica_joins_an_old_one_that_has_left_dns_but_still_finishes_its_work(deployment):
-    deployment.start(0, "1", DELAY="1h")
+@pytest.mark.parametrize("tls", ["auto", "off"])
+def test_a_new_replica_joins_an_old_one_that_has_left_dns_but_still_finishes_its_work(deployment, tls):
+    deployment.start(0, "1", DELAY="1h", PEERCRON_TLS=tls)
     wait_for(lambda: deployment.count("queued"), "the call", 120)
     deployment.terminating.add(0)
     deployment.start(1, "1", DELAY="1h")

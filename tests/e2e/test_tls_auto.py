@@ -123,9 +123,9 @@ def test_no_connection_fails_while_all_clocks_move_through_400_days(tmp_path: Pa
 
 @pytest.mark.root
 @pytest.mark.skipif(bool(unavailable_reason()), reason=unavailable_reason())
-def test_an_application_on_two_hosts_needs_only_the_setting(tmp_path: Path) -> None:
+def test_an_application_on_two_hosts_has_tls_by_default(tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(APPLICATION)
-    settings = {"PEERCRON_TLS": "auto", "PEERCRON_SECRET_FILE": str(new_secret(tmp_path / "secret"))}
+    settings = {"PEERCRON_SECRET_FILE": str(new_secret(tmp_path / "secret"))}
     with Network(2) as network, App(tmp_path / "a/peercron-data") as a, App(tmp_path / "b/peercron-data") as b:
         peers = ",".join(f"{host.address}:7400" for host in network.hosts)
         for app, host in zip((a, b), network.hosts, strict=True):
