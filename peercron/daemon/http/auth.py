@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 from weakref import WeakKeyDictionary
 
@@ -145,6 +146,8 @@ def authorize_again(request: web.Request) -> None:
         caller = Caller(f"user {user.name}", group_rights(request).rights(user.scopes, user.groups))
     elif known.required or _is_stranger(request) or NAMESPACES_HEADER in request.headers:
         caller = _caller(request, known)
+    elif (limited := _limited_run(request)) is not None:
+        caller = limited
     else:
         set_rights(request, ALL_RIGHTS)
         if (run_id := _run_of(request)) is not None:
@@ -157,6 +160,18 @@ def authorize_again(request: web.Request) -> None:
         check_route(request, caller.limits)
     elif scope not in caller.rights.everywhere:
         check_access(request, scope)
+
+
+def _limited_run(request: web.Request) -> Caller | None:
+    """Return the running attempt whose credential the request has, if it has limits.
+
+    They hold for the node's own user too, so that a job gets the same answers with and without access tokens.
+    """
+    node, shown = node_of(request), bearer_token(request)
+    if shown and (attempt := _attempt_of(node, shown)) is not None:
+        with suppress(Refused, NoLeader):
+            return caller if (caller := running_attempt(node, *attempt)).limits is not None else None
+    return None
 
 
 def _is_stranger(request: web.Request) -> bool:

@@ -97,6 +97,13 @@ async def test_shared_data_adds_the_data_of_the_own_namespace(site, admin, table
     assert code(await site.ask("POST", "/v1/queues/default/q/items", {"payload": 1}, **attempt.own))[0] == 403
 
 
+@pytest.mark.parametrize(("table", "status"), [(CONTAINER, 403), (HTTP, 403), ({"shell": "true"}, 200)])
+async def test_the_token_has_its_limits_also_from_the_nodes_user_in_a_cluster_without_tokens(site, table, status):
+    attempt = await start(site, {}, table)
+    assert (await site.get("/v1/jobs", **attempt.own)).status == status
+    assert (await site.get(f"/v1/runs/{attempt.run.id}", **attempt.own)).status == 200
+
+
 async def test_neither_a_batch_nor_a_frame_connection_reaches_the_data(site, admin):
     attempt = await start(site, admin, NOBODY)
     batch = {"operations": [{"method": "PUT", "path": "/v1/state/shop/k", "body": "1"}]}
