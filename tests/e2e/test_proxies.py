@@ -19,6 +19,7 @@ from peercron import SyncClient
 from peercron.formats.api.credentials import digest_of, fresh_token
 from tests.dashboard.browser import browser
 from tests.dashboard.chromium import CHROMIUM
+from tests.dashboard.test_access import enter
 from tests.e2e.http_client import HttpClient
 from tests.e2e.processes import START_S, cluster_in, wait_for
 from tests.e2e.proxy_servers import NGINX, TINYPROXY, nginx, tinyproxy
@@ -47,6 +48,13 @@ def set_ups(http_port: int) -> tuple[dict[int, str], list[str]]:
     return servers, [f"http://127.0.0.1:{port}{prefix}" for port, (_, prefix) in ports.items()]
 
 
+def admin_token(cluster) -> str:
+    token = fresh_token()
+    body = {"name": "ops", "scopes": ["admin"], "digest": digest_of(token).hex()}
+    assert cluster.nodes[0].request("POST", "/v1/tokens", body, headers={"Authorization": f"Bearer {token}"})[0] == 201
+    return token
+
+
 def first_line(url: str, *arguments: str) -> str:
     """Return the first line that a command prints, which may still be running then."""
     command = [sys.executable, "-m", "peercron", *arguments]
@@ -59,10 +67,13 @@ def first_line(url: str, *arguments: str) -> str:
 
 
 @needs_nginx
-def test_the_command_line_and_the_client_work_behind_nginx(tmp_path: Path) -> None:
+def test_the_command_line_and_the_client_work_behind_nginx(tmp_path: Path, monkeypatch) -> None:
     with cluster_in(tmp_path, size=1) as cluster:
         servers, urls = set_ups(cluster.nodes[0].http_port)
         with nginx(tmp_path, servers):
+            with closing(HttpClient("127.0.0.1", list(servers)[-1], START_S)) as curl:
+                assert curl.request("GET", "/cron/v1/jobs").status == 401
+            monkeypatch.setenv("PEERCRON_TOKEN", token := admin_token(cluster))
             for n, url in enumerate(urls):
                 with SyncClient([url]) as client:
                     client.jobs.put(f"ops/talker-{n}", shell="echo first line; sleep 600")
@@ -76,7 +87,8 @@ def test_the_command_line_and_the_client_work_behind_nginx(tmp_path: Path) -> No
             words = command.replace("https://shop.example/cron", urls[-1]).split()
             assert is_shown(subprocess.check_output([sys.executable, "-m", *words], text=True), shown)
             with closing(HttpClient("127.0.0.1", list(servers)[-1], START_S)) as curl:
-                assert curl.request("GET", "/cron/v1/jobs/ops%2Ftalker-0?consistency=stale").status == 200
+                path = "/cron/v1/jobs/ops%2Ftalker-0?consistency=stale"
+                assert curl.request("GET", path, headers={"Authorization": f"Bearer {token}"}).status == 200
 
 
 @needs_nginx
@@ -84,16 +96,18 @@ def test_the_command_line_and_the_client_work_behind_nginx(tmp_path: Path) -> No
 async def test_the_dashboard_reads_and_writes_behind_nginx(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=1) as cluster:
         servers, urls = set_ups(cluster.nodes[0].http_port)
-        with nginx(tmp_path, servers):
+        token = admin_token(cluster)
+        with nginx(tmp_path, servers), SyncClient(urls[:1], token=token) as client:
             async with browser() as page:
                 for n, url in enumerate(urls):
-                    cluster.add_job({"name": f"job-{n}", "shell": "true", "schedule": "0 3 * * *"})
+                    client.jobs.put(f"job-{n}", shell="true", schedule="0 3 * * *")
                     await page.open(f"{url}/#/job/default%2Fjob-{n}")
+                    await enter(page, token)
                     await page.says("#view", "0 3 * * *")
                     await page.click(".head button", "Pause")
                     await page.click("dialog[open] button", "Pause")
                     await page.says("#toasts", "Paused")
-                    assert cluster.request("GET", f"/v1/jobs/job-{n}")["paused"]
+                    assert client.jobs.get(f"job-{n}")["paused"]
                 assert page.wrong == []
 
 
@@ -112,9 +126,7 @@ def test_nginx_signs_users_in(tmp_path: Path) -> None:
         with SyncClient([f"http://127.0.0.1:{near.http_port}"]) as client:
             client.jobs.put("far", shell="echo found me", nodes=["n2"])
             client.jobs.run("far", wait="30s")
-        token = fresh_token()
-        body = {"name": "ops", "scopes": ["admin"], "digest": digest_of(token).hex()}
-        assert near.request("POST", "/v1/tokens", body, headers={"Authorization": f"Bearer {token}"})[0] == 201
+        admin_token(cluster)
         sign_in = SIGN_IN.replace("/etc/nginx/peercron.passwd", f"{tmp_path}/users")
         sign_in = sign_in.replace("LOGIN", base64.b64encode(b"nginx:the secret of the proxy").decode())
         location = RECIPE.replace("{", "{" + sign_in, 1)
