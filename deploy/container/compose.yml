@@ -8,7 +8,8 @@
 # asks for a token. To print the first one:
 #   docker compose -f deploy/container/compose.yml exec a cat /data/first.token
 #
-# With PEERCRON_TLS=auto in the file .env beside this one, the nodes issue their own certificates, and use TLS.
+# A new cluster has TLS, and an existing one keeps its setting. To change it, write PEERCRON_TLS=auto or off into the
+# file .env beside this one.
 # With PEERCRON_LOG_JOB_OUTPUT=true there, `docker compose logs` also shows the lines that jobs print.
 
 name: peercron
@@ -21,9 +22,8 @@ x-node: &node
   environment: &environment
     PEERCRON_PEERS: a:7400,b:7400,c:7400
     PEERCRON_SECRET_FILE: /secret/peercron
-    PEERCRON_TLS: ${PEERCRON_TLS:-off}
+    PEERCRON_TLS: ${PEERCRON_TLS:-}
     PEERCRON_LOG_JOB_OUTPUT: ${PEERCRON_LOG_JOB_OUTPUT:-false}
-    PEERCRON_FIRST_TOKEN: /data/first.token
     PEERCRON_TOKEN_FILE: /data/first.token
   # An init process collects zombie processes of jobs.
   init: true

@@ -31,9 +31,9 @@ def check(path: str, environ: Mapping[str, str]) -> str:
         return f"{values['http'].label}: {error}"
     if is_unspecified(host):
         host = "::1" if ":" in host else "127.0.0.1"
-    # This process does not see the flags of the node, which can turn TLS on. So it tries the other protocol, too.
+    # The node's flags and its cluster also decide about TLS, so this process tries the other protocol, too.
     failures = []
-    uses_tls = values["tls_cert"].value or values["tls"].value == "auto"
+    uses_tls = values["tls_cert"].value or values["tls"].value != "off"
     for scheme in ("https", "http") if uses_tls else ("http", "https"):
         url = f"{scheme}://{join_address(host, port)}{path}"
         try:

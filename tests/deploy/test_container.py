@@ -47,8 +47,8 @@ def test_the_compose_file_fits_the_specification() -> None:
 
 
 @pytest.mark.root
-@pytest.mark.parametrize(("given", "expected"), [("", "off"), ("auto", "auto")])
-def test_docker_compose_gives_each_node_its_volume_and_passes_tls_on(given: str, expected: str) -> None:
+@pytest.mark.parametrize("given", ["", "auto", "off"])
+def test_docker_compose_gives_each_node_its_volume_and_leaves_tls_to_the_node_by_default(given: str) -> None:
     """Check the file with docker compose itself, if it is installed. The Docker engine need not run."""
     program = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
     if (
@@ -62,7 +62,7 @@ def test_docker_compose_gives_each_node_its_volume_and_passes_tls_on(given: str,
     assert result.returncode == 0, result.stderr
     for name in NODES:
         service = json.loads(result.stdout)["services"][name]
-        assert service["environment"]["PEERCRON_TLS"] == expected
+        assert service["environment"]["PEERCRON_TLS"] == given
         mounts = {each["target"]: (each["type"], each.get("source")) for each in service["volumes"]}
         assert mounts.get("/data") == ("volume", name), mounts
 
@@ -92,9 +92,8 @@ def test_the_nodes_wait_for_their_copy_of_the_secret_and_have_a_health_check(
 
 
 def test_a_new_cluster_starts_closed_and_commands_in_the_containers_have_the_token(nodes: list[dict[str, Any]]) -> None:
-    for service in nodes:
-        environment = service["environment"]
-        assert environment["PEERCRON_FIRST_TOKEN"] == environment["PEERCRON_TOKEN_FILE"] == "/data/first.token"
+    assert "PEERCRON_FIRST_TOKEN=/data/first.token" in " ".join(instructions()).split()
+    assert {service["environment"]["PEERCRON_TOKEN_FILE"] for service in nodes} == {"/data/first.token"}
 
 
 def test_http_is_published_to_this_machine_only(nodes: list[dict[str, Any]]) -> None:

@@ -24,6 +24,11 @@ PEERCRON = "peercron --addr 127.0.0.1:8401 --token-file token"
 HEALTHY = re.compile(r"healthy +3/3 voters")
 
 
+def docker_commands(word: str) -> str:
+    """Return the first block of commands on the page that has this word."""
+    return next(block.text for block in code_blocks("docs/docker.md", "sh") if word in block.text)
+
+
 class Terminal:
     """The shell of `ops` in the checkout. It keeps exported variables from one command to the next."""
 
@@ -55,7 +60,7 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
 
 
 def test_the_commands_of_the_page_work_as_printed(host: Host) -> None:
-    start, token, tls, worker, stop = (block.text for block in code_blocks("docs/docker.md", "sh"))
+    start, token, worker, stop, one_node, tls = (block.text for block in code_blocks("docs/docker.md", "sh"))
     terminal = Terminal(host)
 
     assert "3/3 voters" in terminal.enter(start)
@@ -65,7 +70,6 @@ def test_the_commands_of_the_page_work_as_printed(host: Host) -> None:
     terminal.enter(f"{PEERCRON} job add member --shell 'id -u'")
     assert "10001" in terminal.enter(f"{PEERCRON} job run member --follow")
 
-    assert "3/3 voters" in terminal.enter(tls)
     authority = terminal.enter(f"{PEERCRON} authority")
     assert authority.startswith("-----BEGIN CERTIFICATE-----")
 
@@ -87,8 +91,24 @@ def test_the_commands_of_the_page_work_as_printed(host: Host) -> None:
 
     host.run("systemctl restart docker")
     terminal.wait_until_healthy()
+
+    # The nodes keep a setting that nothing gives them any more.
+    assert "3/3 voters" in terminal.enter(tls.replace("=auto", "=off"))
+    terminal.enter("rm deploy/container/.env && docker compose up --wait")
+    terminal.wait_until_healthy()
+    assert ".pin_" not in terminal.enter("cat token")
+    assert "Traceback" not in terminal.enter("docker compose logs")
+    assert "3/3 voters" in terminal.enter(tls)
+    assert terminal.enter(f"{PEERCRON} authority") == authority
     terminal.enter("docker compose down --volumes")
     assert terminal.enter("docker volume ls --quiet") == ""
+
+    terminal.enter(one_node)
+    host.wait_for("docker inspect --format '{{.State.Health.Status}}' cron | grep -x healthy")
+    assert "1/1 voter" in terminal.enter("docker exec cron peercron status")
+    terminal.enter("docker exec cron cat /data/first.token > token")
+    assert "1/1 voter" in terminal.enter("peercron --token-file token status")
+    terminal.enter("docker rm --force cron && docker volume rm cron")
 
 
 def test_the_advice_for_a_mounted_secret_that_all_can_read_does_not_lock_the_node_out(host: Host) -> None:

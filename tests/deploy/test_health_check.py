@@ -65,9 +65,10 @@ def test_a_node_that_is_gone_or_hangs_is_not_healthy(monkeypatch):
         assert "no answer within" in check("/livez", environ)
 
 
-def test_with_tls_auto_the_first_request_has_tls():
+@pytest.mark.parametrize(("mode", "scheme"), [("", "https"), ("auto", "https"), ("off", "http")])
+def test_the_first_request_has_tls_unless_that_is_turned_off(mode, scheme):
     (port,) = free_ports(1)
-    assert check("/livez", {"PEERCRON_HTTP": f"127.0.0.1:{port}", "PEERCRON_TLS": "auto"}).startswith("https:")
+    assert check("/livez", {"PEERCRON_HTTP": f"127.0.0.1:{port}", "PEERCRON_TLS": mode}).startswith(f"{scheme}:")
 
 
 def test_a_wrong_address_is_named():

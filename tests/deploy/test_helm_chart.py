@@ -330,7 +330,7 @@ def test_the_chart_passes_lint_and_uses_only_existing_variables(tmp_path, values
         ("a", "replicas=2", "replicas"),
         ("a", f"replicas={MEMBERS_MAX + 1}", "replicas"),
         ("a", "replicaCount=5", "replicaCount"),
-        ("a", "workers.web.existingSecret=t", "workers need TLS"),
+        ("a", "tls.auto=false,workers.web.existingSecret=t", "workers need TLS"),
         ("a", "tls.auto=true,tls.existingSecret=t", "set only one of them"),
         ("a", "insecure=true,workers.web.replicas=2", "existingSecret"),
         ("a", "insecure=true,workers.Web_1.existingSecret=t", "Web_1"),
@@ -400,13 +400,20 @@ def test_the_ids_of_voters_and_workers_are_not_fixed(tmp_path, arguments, ids):
 
 
 @pytest.mark.parametrize(
-    ("values", "scheme"), [("replicas=3", "http"), ("tls.auto=true", "https"), ("tls.existingSecret=a", "https")]
+    ("values", "mode", "scheme"),
+    [
+        ("replicas=3", "auto", "https"),
+        ("tls.existingSecret=a", "off", "https"),
+        ("tls.auto=false", "off", "http"),
+        ("insecure=true", "off", "http"),
+    ],
 )
-def test_each_port_declares_its_protocol_and_helm_template_has_tls_only_on_request(tmp_path, values, scheme):
+def test_helm_template_has_tls_by_default_and_each_port_declares_its_protocol(tmp_path, values, mode, scheme):
     objects = rendered(tmp_path, "--set", values)
     ports = [port for each in objects if each["kind"] == "Service" for port in each["spec"]["ports"]]
     assert {(port["name"], port["appProtocol"]) for port in ports} == {("peers", "tcp"), (scheme, scheme)}
     (container,) = pod_specs(objects)[0]["containers"]
+    assert {"name": "PEERCRON_TLS", "value": mode} in container["env"]
     assert [port["name"] for port in container["ports"]] == ["peers", scheme]
     assert container["readinessProbe"]["httpGet"] == {"path": "/readyz", "port": scheme, "scheme": scheme.upper()}
 
@@ -448,7 +455,7 @@ def test_a_new_cluster_has_tls_and_keeps_its_choice(release):
     release.apply("tls.auto=false")
     assert release.helm("uninstall", "peercron").returncode == 0
     release.apply()
-    assert "PEERCRON_TLS" not in release.variables()
+    assert release.variables()["PEERCRON_TLS"] == "off"
 
 
 @pytest.mark.parametrize("flag", ["--reuse-values", "--reset-then-reuse-values"])
@@ -466,7 +473,7 @@ def test_an_upgrade_of_an_earlier_chart_turns_no_tls_on(release, tmp_path, flag)
     assert release.helm("install", "peercron", earlier, *IMAGE).returncode == 0
     result = release.helm("upgrade", "peercron", CHART, flag)
     assert result.returncode == 0, result.stderr
-    assert "PEERCRON_TLS" not in release.variables()
+    assert release.variables()["PEERCRON_TLS"] == "off"
     assert "The cluster has no TLS" in result.stdout
     assert ("no admission policy" in result.stdout) == (flag == "--reuse-values")
 

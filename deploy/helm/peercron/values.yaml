@@ -17,7 +17,7 @@ existingSecret: ""
 tls:
   # true: the nodes issue their own certificates (--tls auto). false: they don't.
   # null: true for a new cluster without tls.existingSecret and `insecure`, and an existing cluster stays as it is.
-  # `helm template` cannot tell the two apart, so null means false there.
+  # `helm template` cannot tell the two apart, so it needs false for an existing cluster without TLS.
   auto: null
   # Further names in these certificates, such as that of a load balancer. They always have the names of the services.
   extraNames: []

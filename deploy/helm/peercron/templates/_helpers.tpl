@@ -40,8 +40,8 @@ cluster changes only on request. The list of founders remembers its choice, beca
 {{- with lookup "v1" "ConfigMap" .Release.Namespace (print (include "peercron.name" .) "-founders") -}}
 {{- $isAuto = eq (dig "metadata" "annotations" "peercron/tls" "" .) "auto" -}}
 {{- else -}}
-{{- /* An API server answers with a list, even an empty one. `helm template` gets nothing, whatever is installed. */ -}}
-{{- $isAuto = and (not .Values.insecure) (not (empty (lookup "v1" "ConfigMap" .Release.Namespace ""))) -}}
+{{- /* `helm template` finds nothing, whatever is installed. So it takes each cluster for a new one. */ -}}
+{{- $isAuto = not .Values.insecure -}}
 {{- end -}}
 {{- end -}}
 {{- if .Values.tls.existingSecret }}secret{{ else if $isAuto }}auto{{ else }}off{{ end -}}

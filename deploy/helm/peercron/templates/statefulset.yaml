@@ -120,10 +120,11 @@ spec:
             # A pod that has lost its volume replaces its old member.
             - {name: PEERCRON_REJOIN, value: "true"}
             - {name: PEERCRON_STOP_WAIT, value: "{{ int .Values.stopWaitSeconds }}s"}
+            # The probes and the services depend on this setting, so the node must not choose it.
+            - {name: PEERCRON_TLS, value: {{ ternary "auto" "off" (eq $tls "auto") | quote }}}
             {{- if eq $tls "auto" }}
             {{- $service := printf "%s.%s" $name .Release.Namespace }}
             {{- $names := list $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) }}
-            - {name: PEERCRON_TLS, value: auto}
             - {name: PEERCRON_TLS_NAME, value: {{ concat $names (.Values.tls.extraNames | default list) | join "," | quote }}}
             {{- else if eq $tls "secret" }}
             - {name: PEERCRON_TLS_CERT, value: /etc/peercron/tls/tls.crt}
