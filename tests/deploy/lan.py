@@ -38,6 +38,7 @@ class Lan:
         script = "ip link add lan up type bridge && echo ready && exec sleep 3600"
         pid = stack.enter_context(running("unshare", "--net", "sh", "-c", script, ready="ready", log=folder / "lan"))
         self.enter = ("nsenter", "--target", str(pid), "--net")
+        self.namespace = f"/proc/{pid}/ns/net"
 
     def connect(self, host: Host, name: str) -> None:
         cable = ("type", "veth", "peer", "name", "eth0", "netns", str(host.pid))

@@ -17,7 +17,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -162,6 +162,23 @@ class Network:
         """End all processes in the namespaces, and remove the namespaces."""
         for namespace in (self._switch, *(host.namespace for host in self.hosts)):
             _remove(namespace)
+
+
+@contextmanager
+def named_hosts(names: str) -> Iterator[Network]:
+    """Yield a host for each letter. As on Debian, a host's own name is 127.0.1.1 in its /etc/hosts.
+
+    `ip netns exec` shows /etc/netns/NAMESPACE/hosts as /etc/hosts.
+    """
+    with Network(len(names)) as network, ExitStack() as stack:
+        addresses = {name: host.address for host, name in zip(network.hosts, names, strict=True)}
+        for host, own in zip(network.hosts, names, strict=True):
+            folder = Path("/etc/netns", host.namespace)
+            folder.mkdir(parents=True)
+            stack.callback(shutil.rmtree, folder)
+            known = {"localhost": "127.0.0.1", **addresses, own: "127.0.1.1"}
+            (folder / "hosts").write_text("".join(f"{address} {name}\n" for name, address in known.items()))
+        yield network
 
 
 def between(some: Iterable[Host], others: Iterable[Host]) -> set[Direction]:

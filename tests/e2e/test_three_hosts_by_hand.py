@@ -11,12 +11,11 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.netns import Host, Network, namespace_command, unavailable_reason
+from tests.e2e.netns import Host, Network, named_hosts, namespace_command, unavailable_reason
 from tests.e2e.processes import wait_for
 from tests.style.docs_pages import code_blocks
 
@@ -31,20 +30,9 @@ SECRET, NODE, *CLIENT = SECTION.splitlines()
 NAMES = "abc"
 
 
-def hosts_file(network: Network, own: str) -> str:
-    others = [f"{host.address} {name}" for host, name in zip(network.hosts, NAMES, strict=True) if name != own]
-    return "\n".join(["127.0.0.1 localhost", f"127.0.1.1 {own}", *others, ""])
-
-
 @pytest.fixture
 def network() -> Iterator[Network]:
-    """Three hosts named a, b and c. `ip netns exec` shows /etc/netns/NAMESPACE/hosts as /etc/hosts."""
-    with Network(3) as network, ExitStack() as stack:
-        for host, name in zip(network.hosts, NAMES, strict=True):
-            folder = Path("/etc/netns", host.namespace)
-            folder.mkdir(parents=True)
-            stack.callback(shutil.rmtree, folder)
-            (folder / "hosts").write_text(hosts_file(network, name))
+    with named_hosts(NAMES) as network:
         yield network
 
 

@@ -17,13 +17,13 @@ from tests.e2e.http_client import Connection, HttpClient, HttpResponse, Json, de
 _BINARY, _CLOSE, _PING, _PONG = 0x2, 0x8, 0x9, 0xA
 
 
-class _WebSocket:
+class WebSocket:
     """A blocking WebSocket. Each message is one frame."""
 
-    def __init__(self, connected: socket.socket, host: str) -> None:
+    def __init__(self, connected: socket.socket, host: str, path: str = PATH) -> None:
         self._socket = connected
         key = base64.b64encode(os.urandom(16)).decode()
-        head = f"GET {PATH} HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
+        head = f"GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
         self._socket.sendall(f"{head}Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n\r\n".encode())
         answer = b""
         while not answer.endswith(b"\r\n\r\n"):
@@ -63,7 +63,7 @@ class FrameClient(HttpClient):
     def __init__(self, host: str, port: int, timeout: float, namespace: str = "") -> None:
         super().__init__(host, port, timeout, namespace)
         self._own = Connection(host, port, timeout, namespace)
-        self._socket: _WebSocket | None = None
+        self._socket: WebSocket | None = None
         self._count = 0
 
     def close(self) -> None:
@@ -84,7 +84,7 @@ class FrameClient(HttpClient):
             if self._socket is None:
                 self._own.connect()
                 assert self._own.sock is not None
-                self._socket = _WebSocket(self._own.sock, self._own.host)
+                self._socket = WebSocket(self._own.sock, self._own.host)
         except OSError:
             self._own.close()
             return HttpResponse(0, sent=False)

@@ -57,6 +57,7 @@ FEATURES = (
     "tests/e2e/test_each_python.py",
     "tests/e2e/test_docs.py::test_the_commands_of_a_page_give_the_output_that_is_shown[README.md]",
     "tests/e2e/test_three_hosts_by_hand.py",
+    "tests/deploy/test_closed_by_default.py::test_strangers_get_only_the_probes_and_the_dashboard[tutorial]",
     "tests/e2e/test_docs_applications.py::test_the_django_project_runs_its_jobs_and_tests",
     "tests/e2e/test_embedded.py::test_a_killed_node_starts_again_and_no_slot_is_missing",
     "tests/e2e/test_fencing.py",
