@@ -320,17 +320,19 @@ def _connection_in_folder(timeout_s: float, token: str, cacert: str | None) -> C
     if not os.environ.get("PEERCRON_DATA_DIR") and not os.path.exists("peercron-data"):
         return None  # checked first, so that other commands start without these imports
     from peercron.client import Connection, pins
-    from peercron.client.application import credential_in
+    from peercron.client.application import credential_of
     from peercron.client.node_in_folder import node_in_folder
 
     if (node := node_in_folder()) is None:
         return None
-    is_root = not token and node.is_own
+    record, is_root = node.record, node.is_own and not token
+    urls = [pins.found_url(url, pins.pin_in(token)) for url in record.urls]
 
     def credential() -> str:
-        return pins.or_pin(credential_in(node.folder) if is_root else token, node.record.pin)
+        """A root credential lasts some minutes, and a command may run longer."""
+        return pins.or_pin(credential_of(record) if is_root else token, record.pin)
 
-    return Connection(node.record.urls, timeout_s, credential, cacert or node.record.ca_file or None)
+    return Connection(urls, timeout_s, credential, cacert or record.ca_file or None)
 
 
 def _application_here() -> tuple[tuple[str, ...], str]:

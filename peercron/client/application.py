@@ -19,6 +19,7 @@ from peercron.client.default_addresses import default_addresses
 from peercron.client.imported_jobs import has_jobs
 from peercron.client.launcher.request_frames import PROTOCOL
 from peercron.client.node_directory import DEFAULT_FOLDER, DEVELOPMENT, RECORD, START_LOCK, NodeRecord
+from peercron.client.node_in_folder import node_in_folder
 from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
 from peercron.errors import ConfigError, Problem
@@ -183,10 +184,12 @@ def find_application() -> Application | None:
 def locate() -> Location:
     """Return where a program finds its cluster if it was given no address, not even in the environment.
 
-    Raises ConfigError if only a guess is left, and the program has jobs.
+    Raises ConfigError if only a guess is left, and the program has jobs. Raises Unreachable like `node_in_folder`.
     """
     if (application := find_application()) is not None:
         return application.locate()
+    if is_linux() and (node := node_in_folder()) is not None:
+        return _location(node.record) if node.is_own else Location(node.record.urls, pin=node.record.pin)
     if has_jobs():
         raise ConfigError([Problem("data_dir", _NO_CLUSTER)])
     return Location(default_addresses())
@@ -220,14 +223,15 @@ def token_of_environment() -> str:
 def credential_in(folder: Path) -> str:
     """Return a root credential for the node of this data directory, or "" if this user cannot read its secret."""
     record = node_directory.read_record(folder)[0]
-    return _credential(record) if record is not None else ""
+    return credential_of(record) if record is not None else ""
 
 
 def _location(record: NodeRecord) -> Location:
-    return Location(record.urls, _credential(record), record.ca_file, pin=record.pin)
+    return Location(record.urls, credential_of(record), record.ca_file, pin=record.pin)
 
 
-def _credential(record: NodeRecord) -> str:
+def credential_of(record: NodeRecord) -> str:
+    """Return a root credential for the node of this record, or "" if this user cannot read its secret."""
     if record.secret_file:
         try:
             secret = Path(record.secret_file).read_bytes().strip()

@@ -6,48 +6,60 @@ from pathlib import Path
 
 import pytest
 
+from peercron.client.application import locate
 from peercron.client.node_directory import NodeRecord, write_record
 from peercron.client.node_in_folder import node_in_folder
+from peercron.errors import Unreachable
 
 
 @pytest.fixture
 def run_node(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    Path("secret").write_text("s" * 32)
     with ExitStack() as stack:
 
-        def run(name, url, *, serves=True):
+        def run(name, address, *, serves=True):
             (folder := Path("peercron-data", name)).mkdir(parents=True)
-            stack.callback(os.close, write_record(folder, NodeRecord(urls=(url,)), serves=serves))
+            record = NodeRecord(address, (f"http://{address}",), secret_file="secret")
+            stack.callback(os.close, write_record(folder, record, serves=serves))
             return folder
 
         yield run
 
 
-def test_only_a_running_node_is_found(run_node):
-    run_node("old", "http://127.0.0.1:8400", serves=False)
+def test_a_running_node_is_found_with_a_credential(run_node):
+    run_node("old", "127.0.0.1:8400", serves=False)
     assert node_in_folder() is None
-    folder = run_node("n1", "https://127.0.0.1:8500")
-    assert (node_in_folder().folder, node_in_folder().is_own) == (folder, True)
+    run_node("n1", "127.0.0.1:8500")
+    assert (locate().addresses, locate().credential[:9]) == (("http://127.0.0.1:8500",), "pcr_root_")
+
+
+def test_a_stopped_node_with_another_port_does_not_lead_to_the_default_port(run_node):
+    run_node("n1", "127.0.0.1:8500", serves=False)
+    with pytest.raises(Unreachable, match=r"does not run: http://127\.0\.0\.1:8500"):
+        locate()
 
 
 def test_of_several_nodes_only_that_at_the_default_port_of_this_host_counts(run_node):
-    run_node("a", "http://127.0.0.1:8401")
-    run_node("b", "http://192.0.2.1:8400")
-    assert node_in_folder() is None
-    folder = run_node("c", "http://127.0.0.1:8400")
-    assert node_in_folder().folder == folder
+    run_node("a", "127.0.0.1:8401")
+    run_node("b", "127.0.0.1:8402")
+    with pytest.raises(Unreachable, match="several nodes"):
+        locate()
+    run_node("c", "192.0.2.1:8400")
+    run_node("d", "127.0.0.2:8400")
+    assert locate().addresses == ("http://127.0.0.2:8400",)
 
 
 def test_the_variable_of_the_data_directory_chooses_the_node(run_node, monkeypatch):
-    run_node("a", "http://127.0.0.1:8400")
-    monkeypatch.setenv("PEERCRON_DATA_DIR", str(folder := run_node("b", "http://127.0.0.1:8401")))
-    assert node_in_folder().folder == folder
+    run_node("a", "127.0.0.1:8400")
+    monkeypatch.setenv("PEERCRON_DATA_DIR", str(run_node("b", "127.0.0.1:8401")))
+    assert locate().addresses == ("http://127.0.0.1:8401",)
 
 
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give files to another user")
 def test_the_node_of_another_user_counts_only_in_that_users_folder_and_gives_no_credential(run_node):
-    os.chown(run_node("planted", "http://127.0.0.1:1") / "node.json", 65_534, -1)
+    os.chown(run_node("planted", "127.0.0.1:1") / "node.json", 65_534, -1)
     assert node_in_folder() is None
     os.chown(".", 65_534, -1)
-    assert not node_in_folder().is_own
+    assert (locate().addresses, locate().credential) == (("http://127.0.0.1:1",), "")
