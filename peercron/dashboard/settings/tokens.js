@@ -68,11 +68,7 @@ export function tokensView() {
         "access",
         all && !param("by") ? "token list" : auditCommand(),
         !isOpen && ownCard(),
-        all &&
-          card(
-            { title: "Access tokens", end },
-            tokens.length ? list : empty({ title: "No access tokens", text }),
-          ),
+        all && card({ title: "Access tokens", end }, tokens.length ? list : empty({ title: "No access tokens", text })),
         auditCard(changes, isOpen),
       );
     },
