@@ -156,6 +156,13 @@ def play_hosts(team: Team) -> None:
         _use_and_delete(team)
 
 
+def play_values(team: Team) -> None:
+    team.job(env={"KEY": "value"})
+    for caller, value in ((team.caller("jobs"), "value"), (team.caller("run data", "jobs"), "<hidden>")):
+        shown = team.succeeds(request("getJob", name=team.key), caller).json["env"]
+        promise(shown == {"KEY": value}, "only a caller that may edit a job sees its values", shown)
+
+
 def play_short_names(team: Team) -> None:
     for keys in ({"lock": "db"}, {"when": 'exists("db")'}):
         team.is_refused(request("createJob", team.table(**keys)), team.owner(), says=f"{team.home}/db")

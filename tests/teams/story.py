@@ -47,7 +47,11 @@ FAMILIES: dict[str, dict[str, Callable[[Team], None]]] = {
     | _each(definitions.play_owned, definitions.OWNED)
     | _each(definitions.play_of_members, definitions.OF_MEMBERS)
     | _single(
-        definitions.play_hosts, definitions.play_priority, definitions.play_short_names, definitions.play_harmless
+        definitions.play_hosts,
+        definitions.play_priority,
+        definitions.play_short_names,
+        definitions.play_harmless,
+        definitions.play_values,
     ),
     "crossings": _all_in(crossings) | _single(lists.play_cluster, lists.play_open),
 }
