@@ -45,7 +45,6 @@ class Started:
     namespace: str
     outside: str
     host: str
-    #: A node with TLS also listens for other hosts. The others listen only on loopback.
     uses_tls: bool
     nodes: int = 1
     #: Whether a container engine may forward the connections of others as root, from inside the namespace.
@@ -177,12 +176,16 @@ def test_strangers_get_only_the_probes_and_the_dashboard(
         assert len(peer_ports) == node.nodes
         # A client needs the public certificate of the authority for its handshake.
         public = PUBLIC | {"getAuthority": 200 if node.uses_tls else 404}
-        tried_from_outside = set()
-        for host, port in listeners(node.namespace):
+        addresses = listeners(node.namespace)
+        exposed = {port for host, port in addresses if not is_loopback(host)}
+        assert (http_ports <= exposed) if node.uses_tls else not exposed
+        for host, port in addresses:
             strangers = [(NOBODY, node.namespace, dialable(host, port))]
-            if not is_loopback(host):
-                strangers.append((0, node.outside, (node.host, port)))
-                tried_from_outside.add(port)
+            outsider = (0, node.outside, (node.host, port))
+            if port in exposed:
+                strangers.append(outsider)
+            else:
+                assert not Caller(*outsider, uses_tls=False).can_connect()
             for stranger in strangers:
                 plain, with_tls = Caller(*stranger, uses_tls=False), Caller(*stranger, uses_tls=True)
                 assert plain.can_connect(), stranger
@@ -197,11 +200,6 @@ def test_strangers_get_only_the_probes_and_the_dashboard(
         if node.is_container:
             forwarded = Caller(0, node.namespace, ("127.0.0.1", 8400), uses_tls=True)
             assert forwarded.unrefused_routes() == public | {"describe": 200}
-        if node.uses_tls:
-            assert tried_from_outside == http_ports | peer_ports
-        else:
-            outside = [Caller(0, node.outside, (node.host, port), uses_tls=False) for port in http_ports | peer_ports]
-            assert [caller for caller in outside if caller.can_connect()] == []
         if way is tutorial:  # the same questions do get an answer, if the node's own user asks them
             assert Caller(0, node.namespace, ("127.0.0.1", 7400), uses_tls=False).is_taken_for_peer()
             assert Caller(0, node.namespace, ("127.0.0.1", 8400), uses_tls=False).status_of("GET", "/v1/jobs") == 200

@@ -732,6 +732,24 @@ def test_tls_is_turned_on_by_an_upgrade_and_deleting_all_pods(cluster, tmp_path,
 
 
 @pytest.mark.exhaustive
+def test_a_cluster_without_tls_stays_up_under_helm_template_until_it_gets_its_value(cluster):
+    def sync(*values):
+        given = ",".join(["existingSecret=own", "image.pullPolicy=Never", *values])
+        cluster.enter(f"helm template peercron '{CHART}' {' '.join(IMAGE)} --set {given} | kubectl apply --filename -")
+
+    cluster.release.create_secret("own", {"secret": secrets.token_hex(32)})
+    sync("tls.auto=false")
+    cluster.wait_for_rollout(3)
+    sync()
+    cluster.until(lambda: cluster.stopped() and "https://" in cluster.log("peercron-2"), "the first pod with TLS")
+    cluster.run("job", "add", "kept", "--every", "1h", "--shell", "true")
+    assert cluster.ready() == ["peercron-0", "peercron-1"]
+    sync("tls.auto=false")
+    cluster.wait_for_rollout(3)
+    assert "kept" in cluster.shell("peercron-2", "peercron job list")
+
+
+@pytest.mark.exhaustive
 def test_the_cluster_grows_shrinks_and_replaces_a_lost_volume(cluster):
     release, plane = cluster.release, cluster.release.plane
     cluster.apply()
