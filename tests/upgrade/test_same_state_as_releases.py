@@ -130,7 +130,8 @@ def first_commands(*, has_workers: bool) -> list[Command]:
         pytest.param(release, subject, id=f"{release.name}-{subject.removesuffix('.txt')}")
         for release in WITH_WHEEL
         for subject in GENERATORS.get(release.level, ())
-        if subject != "recoveries.txt"  # a recovery is no command; the golden results cover it
+        # These generators also change the state without a command. The golden results cover them.
+        if subject not in ("recoveries.txt", "lost_time.txt")
     ],
     indirect=["comparison"],
 )
