@@ -57,9 +57,9 @@ def arguments_of(given: JsonObject | Query) -> dict[str, Any]:
     Fields that have their default are left out, so that a node of an older release accepts a request that needs no
     newer field.
 
-    >>> from peercron.formats.api import jobs_toml
-    >>> arguments_of(jobs_toml.PruneQuery(prune=True)), arguments_of(jobs_toml.PruneQuery())
-    ({'params': {'prune': '1'}}, {})
+    >>> from peercron.formats.api import tokens
+    >>> arguments_of(tokens.RevokeQuery(open=True)), arguments_of(tokens.RevokeQuery())
+    ({'params': {'open': '1'}}, {})
     """
     values = zip(_fields_of(type(given)), msgspec.structs.astuple(given), strict=True)
     # True equals 1 in Python, but the node must see the wrong type to refuse it.

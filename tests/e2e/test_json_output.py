@@ -195,7 +195,7 @@ SCRIPT = """
     snapshot restore saved --force --yes
     token create admin --scope admin
     token list
-    token revoke admin
+    token revoke admin --open
     recover --force-new-cluster --data-dir n1 --confirm peercron
 """.strip().splitlines()
 

@@ -114,7 +114,8 @@ def test_after_the_first_token_every_node_requires_one(tmp_path: Path) -> None:
             assert any(digest_of(token) in data for data in stored_files(folder))
             assert not any(token.encode() in data for data in stored_files(folder))
 
-        peercron(cluster, "token", "revoke", "ops", *root)
+        output = peercron(cluster, "token", "revoke", "ops", "--open", *root)
+        assert "only a node's own user and root have access now" in output
         wait_for(
             lambda: all(status_of(node) == 200 for node in cluster.nodes),
             "all nodes to accept requests without a token",
@@ -139,7 +140,7 @@ def test_a_new_cluster_can_require_a_token_from_its_start(tmp_path: Path) -> Non
         wait_for(lambda: token_names(three, token) == ["first"], "the token to be created")
         assert [status_of(node) for node in cluster.nodes] == [401] * 3
 
-        peercron(cluster, "token", "revoke", "first", *root)
+        peercron(cluster, "token", "revoke", "first", "--open", *root)
         two.stop()
         two.spawn()
         two.wait_ready()

@@ -197,19 +197,29 @@ def list_tokens(secret_file: str | None, cluster: str) -> None:
 
 @token.command()
 @named("name")
+@click.option(
+    "--open",
+    "open_",
+    is_flag=True,
+    help="Revoke the token even if it is the last one. A node's own user and root then need no token.",
+)
 @root_options
 @common()
-def revoke(name: str, secret_file: str | None, cluster: str) -> None:
+def revoke(name: str, open_: bool, secret_file: str | None, cluster: str) -> None:
     """Revoke a token. Nodes that lag behind the leader may accept the token for a little longer."""
     from peercron.formats.api import tokens as api
-    from peercron.formats.api.endpoint import NoQuery
 
     options = _with_root_access(options_of(), secret_file, cluster)
-    with conflict_advice("first create another admin token: `peercron token create NAME --scope admin`"):
-        answer = options.call(api.REVOKE, NoQuery(), {"name": checked_name("token", name)})
+    advice = (
+        "first create another admin token: `peercron token create NAME --scope admin`; if this is the only token, you "
+        "can give --open instead"
+    )
+    with conflict_advice(advice):
+        answer = options.call(api.REVOKE, api.RevokeQuery(open=open_), {"name": checked_name("token", name)})
     if not options.for_people:
         print_record(options, answer, (), name="revoked")
-    print_message(options, f"token {name} revoked")
+    warning = "; it was the last one: only a node's own user and root have access now" if answer["open"] else ""
+    print_message(options, f"token {name} revoked{warning}")
 
 
 @contextmanager

@@ -52,5 +52,5 @@ class RevokeToken(Command):
     """
 
     name: str
-    #: Must be True to revoke the last remaining token. Only the logs of 0.7.0 and older have False.
+    #: Must be True to revoke the last remaining token. A node's own user and root then need no credential.
     open: bool = False

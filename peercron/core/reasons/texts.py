@@ -536,7 +536,7 @@ TEXTS: Final[dict[str, str]] = {
     "too_many_personal_tokens": "{0} people have a personal token, which is the limit; wait until one expires, or ask an administrator to revoke one",
     "personal_token_first": "the cluster has no access tokens, so the command line needs none; an administrator creates the first one with: peercron token create NAME --scope admin",
     "personal_token_lifetime": "expires: a personal token must expire within {0} hours",
-    "last_token": "{0} is the last token; to revoke it, ask a node of release 0.8.0 or newer",
+    "last_token": "{0} is the last token: without it, only a node's own user and root have access, and they need no token; set `open` to revoke it anyway",
     "last_admin_token": "{0} is the last valid token with scope admin; create another one first",
     "token_digest": "digest: must be a SHA-256 hash, which has {0} bytes",
     "token_scopes": "scopes: must be one or more of {0}",

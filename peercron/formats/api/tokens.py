@@ -9,7 +9,7 @@ from peercron.core.limits import TOKEN_MS_MAX
 from peercron.core.model.tokens import DIGEST_BYTES, NAMESPACE_SCOPES, SCOPES_FORM, Scope, parse_scopes
 from peercron.formats.api.credentials import PIN_PATTERN, TOKEN_PATTERN
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
-from peercron.formats.api.field_types import DURATION, NAME, Instant, JsonObject, must_be, parsed_by
+from peercron.formats.api.field_types import DURATION, NAME, Instant, JsonObject, Query, must_be, parsed_by
 from peercron.units import parse_duration_ms
 
 _DIGEST: Final = f"[0-9a-f]{{{2 * DIGEST_BYTES}}}"
@@ -124,6 +124,15 @@ class TokenRevoked(TypedDict):
     open: bool
 
 
+class RevokeQuery(Query):
+    """How a token is revoked.
+
+    open: allow revoking the last token
+    """
+
+    open: bool = False
+
+
 LIST: Final = Endpoint[NoQuery, TokenList](
     "listTokens", "GET", "/v1/tokens", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
@@ -133,6 +142,6 @@ CREATE: Final = Endpoint[AddTokenBody, TokenMade](
 CREATE_PERSONAL: Final = Endpoint[NoQuery, PersonalTokenMade](
     "createPersonalToken", "POST", "/v1/tokens:personal", Scope.READ, Access.BODY, status=201
 )
-REVOKE: Final = Endpoint[NoQuery, TokenRevoked](
+REVOKE: Final = Endpoint[RevokeQuery, TokenRevoked](
     "revokeToken", "DELETE", "/v1/tokens/{name}", Scope.ADMIN, Access.CLUSTER
 )

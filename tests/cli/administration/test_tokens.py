@@ -120,14 +120,16 @@ def test_a_missing_scope_is_named(shell: Shell, ops: str) -> None:
     assert "this request needs scope admin; token mine has metrics, read, run" in result.stderr
 
 
-def test_the_last_admin_token_is_revoked_only_after_all_others(shell: Shell, ops: str) -> None:
+def test_the_last_token_is_revoked_only_with_the_flag_open(shell: Shell, ops: str) -> None:
     shell.ok("token", "create", "ci", "--scope", "read", "--token-file", ops)
-    result = shell("token", "revoke", "ops", "--token-file", ops)
-    assert result.exit_code == 6
-    assert "first create another admin token" in result.stderr
     assert shell.ok("token", "revoke", "ci", "--token-file", ops) == "token ci revoked\n"
     assert shell("token", "revoke", "ci", "--token-file", ops).exit_code == 3
-    assert shell.ok("token", "revoke", "ops", "--token-file", ops) == "token ops revoked\n"
+    result = shell("token", "revoke", "ops", "--token-file", ops)
+    assert result.exit_code == 6
+    assert "if this is the only token, you can give --open instead" in result.stderr
+    assert "only a node's own user and root have access now" in shell.ok(
+        "token", "revoke", "ops", "--open", "--token-file", ops
+    )
     assert shell("status").exit_code == 0
 
 

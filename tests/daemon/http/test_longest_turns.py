@@ -372,7 +372,7 @@ async def administer(walk: Walk) -> None:
     made = {"name": "one", "scopes": ["admin"], "digest": sha256(token.encode()).hexdigest()}
     await walk.ask("POST /v1/tokens", made, Authorization=f"Bearer {token}")
     await walk.ask("POST /v1/tokens:personal", User="ada")
-    await walk.ask("DELETE /v1/tokens/one", Authorization=f"Bearer {token}")
+    await walk.ask("DELETE /v1/tokens/one?open=1", Authorization=f"Bearer {token}")
     backups = walk.site.app[BACKGROUND].backups
     await until(lambda: list_backups(backups.folder), timeout_s=600)  # the node saves it during the walk
     await walk.ask("GET /v1/backups")

@@ -1,4 +1,4 @@
-"""Routes of access tokens: list, create and revoke them."""
+"""Routes of access tokens: list, create and revoke them. Once there is a token, most requests need one."""
 
 from __future__ import annotations
 
@@ -108,10 +108,10 @@ async def _create(request: web.Request, command: CreateToken, token: str) -> api
 
 
 @serves(api.REVOKE)
-async def revoke_token(request: web.Request, _: NoQuery) -> api.TokenRevoked:
-    """Revoke an access token. The last one with scope admin can be revoked only after all others."""
+async def revoke_token(request: web.Request, query: api.RevokeQuery) -> api.TokenRevoked:
+    """Revoke an access token. Revoking the last one needs ?open=1: then only a node's own user and root get in."""
     name = request.match_info["name"]
-    await commit(request, RevokeToken(name, open=True))
+    await commit(request, RevokeToken(name, query.open))
     return {"revoked": name, "open": not node_of(request).state.tokens}
 
 

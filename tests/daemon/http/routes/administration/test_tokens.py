@@ -130,11 +130,13 @@ async def test_a_retry_cannot_return_a_token_again(site: Site) -> None:
     assert (once.status, once.json) == (again.status, again.json)
 
 
-async def test_the_last_token_can_be_revoked(site: Site) -> None:
+async def test_revoking_the_last_token_needs_a_confirmation(site: Site) -> None:
     token = await first(site)
     by = {"headers": {"Authorization": f"Bearer {token}"}}
     assert (await site.ask("DELETE", "/v1/tokens/nobody", **by)).status == 404
-    answer = await site.ask("DELETE", "/v1/tokens/ops", **by)
+    refused = await site.ask("DELETE", "/v1/tokens/ops", **by)
+    assert (refused.status, refused.json["code"]) == (409, "conflict")
+    answer = await site.ask("DELETE", "/v1/tokens/ops?open=1", **by)
     assert (answer.status, answer.json) == (200, {"revoked": "ops", "open": True})
     assert (await site.get("/v1/tokens")).json == {"tokens": []}
     assert [scope.value for scope in Scope] == ["read", "data", "run", "jobs", "admin", "worker", "metrics"]
