@@ -16,7 +16,7 @@ scrape_configs:
       - targets: [a.example:8400, b.example:8400, c.example:8400]
     # Put the output of `peercron token create prometheus --scope metrics` into this file:
     authorization: {credentials_file: /etc/prometheus/peercron-token}
-    # If the nodes use TLS. With --tls auto, `peercron authority > /etc/prometheus/peercron-ca.pem` writes the file, and
-    # each target must be a node's host in --peers, or a name from --tls-name. Write it again when the secret changes.
-    # scheme: https
-    # tls_config: {ca_file: /etc/prometheus/peercron-ca.pem}
+    # `peercron authority > /etc/prometheus/peercron-ca.pem` writes the file; write it again when the secret changes. Each
+    # target must be a node's host in --peers, or a name from --tls-name. Remove both lines for a cluster without TLS.
+    scheme: https
+    tls_config: {ca_file: /etc/prometheus/peercron-ca.pem}

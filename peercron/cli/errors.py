@@ -51,7 +51,7 @@ _ADVICE = {
     "deadlock": "release the locks that you hold, and try again",
     "unauthenticated": (
         "pass an access token with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN; you can create a token "
-        "with the secret of the nodes: `peercron token create NAME --scope admin --secret-file FILE`"
+        "with the secret of the nodes: `peercron --addr HOST token create NAME --scope admin --secret-file FILE`"
     ),
     "locked": "wait longer with --wait, or see who holds the lock: `peercron lock show NAME`",
     "unknown_outcome": "first check whether the change was made, and repeat it only if not",

@@ -83,7 +83,7 @@ class Client:
             chosen, locate = default_addresses(), application.locate
         self._connection = AsyncConnection(
             chosen.split(",") if isinstance(chosen, str) else chosen,
-            token=token if token is not None else application.token_of_environment(),
+            token=token.strip() if token is not None else application.token_of_environment(),
             ca_file=ca_file if ca_file is not None else os.environ.get("PEERCRON_CACERT") or None,
             timeout_s=seconds(timeout),
             # A program that passes a token, even an empty one, must not get the rights of root instead.

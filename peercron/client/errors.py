@@ -39,7 +39,7 @@ CERTIFICATE_REFUSED: Final = "certificate is refused"
 PRINTS_PIN: Final = (
     "`peercron authority --pin --secret-file FILE` prints (add --cluster NAME if the cluster has a name)"
 )
-_NEEDS_PIN: Final = f"with --tls auto, the token must end with the pin, which {PRINTS_PIN}"
+_NEEDS_PIN: Final = f"with --tls auto, an access token is enough, and must end with the pin, which {PRINTS_PIN}"
 #: Nodes send a heartbeat on a stream every five seconds. A stream that is silent for this long is dead.
 STREAM_SILENCE_S: Final = 15.0
 #: OpenSSL's codes for a certificate that is not valid yet, or has expired.

@@ -95,7 +95,8 @@ def _refused(message: str) -> ssl.SSLCertVerificationError:
 
 ADVICE = (
     "; name the file of the cluster's certificate authority with --cacert or PEERCRON_CACERT; "
-    "with --tls auto, the token must end with the pin, which `peercron authority --pin --secret-file FILE` prints "
+    "with --tls auto, an access token is enough, and must end with the pin, which "
+    "`peercron authority --pin --secret-file FILE` prints "
     "(add --cluster NAME if the cluster has a name)"
 )
 

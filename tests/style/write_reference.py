@@ -97,8 +97,8 @@ $ curl -s http://127.0.0.1:8400/v1/jobs/gret | jq '{status, code, retryable}'
 }
 ```
 
-A cluster with tokens and TLS also needs `-H "Authorization: Bearer $(cat token)"` and
-[`--cacert`](../access.md#tls).
+Other users and hosts need `-H "Authorization: Bearer $(cat token)"`, as do all callers once the cluster has a token. A
+cluster across hosts also needs `https://` and [`--cacert`](../access.md#tls).
 
 Every node serves all routes. `GET /openapi.json` describes them with all types (OpenAPI 3.1), also without a majority.
 Long lists have pages: while a response has `next`, send the request again with the value of `next` as `after`.

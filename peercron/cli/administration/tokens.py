@@ -69,8 +69,8 @@ def root_options(command: Command) -> Command:
 def token() -> None:
     """Create, list and revoke access tokens.
 
-    While no token exists, a node serves only its own user and root, on its own host. Once there is a token, HTTP
-    requests need one, except for the dashboard page, the health endpoints and signed webhooks.
+    While no token exists, a node serves only its own user and root, on its own host. Once there is a token, these
+    two need one too, except for commands in the node's folder, and with sudo on a host with the service.
     """
 
 
@@ -263,7 +263,7 @@ def _explain(row: TokenView, *, is_first: bool) -> None:
         return
     print_line("  pass it with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN", err=True)
     if is_first:
-        print_line("  this is the first token: from now on, requests need one", err=True)
+        print_line("  this is the first token: from now on, this user and root need one too", err=True)
 
 
 def _group(row: TokenView) -> str:

@@ -150,7 +150,7 @@ def join_command(new_host: str) -> None:
     """
     with _host() as host:
         if MEMBER not in installed_services(host):
-            raise PeercronError("this host has no member; run the command on one")
+            raise PeercronError("this host has no member's service; without one, start the new node with --join")
         reports.print_join_command(host, new_host, users.read_job_users(host, ()))
 
 

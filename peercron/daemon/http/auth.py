@@ -31,6 +31,7 @@ from peercron.daemon.http.route_access import check_access
 from peercron.daemon.requests.token_sync import TokenSync as TokenSync
 from peercron.errors import NoLeader, OutcomeUnknown, Refused
 from peercron.formats.api.credentials import (
+    CREATE_A_TOKEN,
     attempt_of_credential,
     digest_of,
     is_root_credential,
@@ -50,8 +51,7 @@ NAMESPACES_HEADER: Final = "Peercron-Namespaces"
 TOKEN_EXPIRES_MS: web.RequestKey[int] = web.RequestKey("token_expires_ms", int)
 SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 ONLY_OWN_USER: Final = (
-    "access token required: without one, this node serves only its own user and root, on its own host; "
-    "as that user, in the node's folder, create one with `peercron token create NAME --scope admin`"
+    f"access token required: without one, this node serves only its own user and root, on its host; {CREATE_A_TOKEN}"
 )
 #: A request with one of these headers has come through a proxy, whose user says nothing about the sender.
 PROXY_HEADERS: Final = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")

@@ -9,6 +9,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
 
+from peercron.formats.api.credentials import CREATE_A_TOKEN
 from peercron.formats.json_encoding import encode_json
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import Settings
@@ -120,9 +121,9 @@ class _Refusal(asyncio.Protocol):
 def tls_required_response(url: str) -> bytes:
     """Return the response to a request without TLS, which this server refuses. `url`: the server's https:// address."""
     detail = (
-        f"this node uses TLS: its address begins with https://, as in {url}; with --tls auto, an access token "
-        "in PEERCRON_TOKEN or PEERCRON_TOKEN_FILE is all that a command needs (a run that began before TLS was "
-        "turned on keeps its old PEERCRON_URL and cannot use the cluster: start it again)"
+        f"this node uses TLS: its address begins with https://, as in {url}; a command only needs an access token in "
+        f"PEERCRON_TOKEN or PEERCRON_TOKEN_FILE: {CREATE_A_TOKEN} (a run that began before TLS was turned on keeps its "
+        "old PEERCRON_URL and cannot use the cluster: start it again)"
     )
     return _response(HTTPStatus.BAD_REQUEST, "bad_request", detail)
 

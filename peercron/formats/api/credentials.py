@@ -23,6 +23,10 @@ from peercron.first_use import lazy_pattern
 TOKEN_BYTES: Final = 20
 #: The format of a token, which secret scanners can search for.
 TOKEN_PATTERN: Final = r"pcr_[0-9a-f]{40}"
+#: The advice for a caller without a token.
+CREATE_A_TOKEN: Final = (
+    "create one with `peercron token create NAME --scope admin` on a member, as its user in its folder, or with sudo"
+)
 ROOT: Final = "pcr_root_"
 #: How long a root credential is valid. This is also how far the clock of its creator may differ from the clock of
 #: the node that checks it.

@@ -55,7 +55,7 @@ class Field:
 
 FIELDS = (
     Field(
-        "peers", "HOST:PORT,…",
+        "peers", "HOST[:PORT],…",
         "All nodes of the cluster, including this one. The default port is 7400. Example: a,b,c.",
         Kind.LIST, (),
     ),
@@ -73,7 +73,7 @@ FIELDS = (
     Field("http", "HOST:PORT", "Address for HTTP. Default: the host of --self, with its port + 1000."),
     Field("data_dir", "DIR", "Directory for the data of this node. Default: ./peercron-data/<name>.", Kind.PATH, None),
     Field(
-        "join", "HOST:PORT,…",
+        "join", "HOST[:PORT],…",
         "Join a running cluster through any of these members. Use it instead of --peers. Example: a:7400.",
         Kind.LIST, (),
     ),

@@ -34,7 +34,7 @@ def test_a_new_token_is_alone_on_stdout(shell: Shell) -> None:
     assert result.stderr.splitlines() == [
         "token ops: admin; it cannot be shown again",
         "  pass it with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN",
-        "  this is the first token: from now on, requests need one",
+        "  this is the first token: from now on, this user and root need one too",
     ]
     listed = shell.ok("token", "list", PEERCRON_TOKEN=token)
     assert "ops    admin" in listed

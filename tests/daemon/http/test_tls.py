@@ -145,7 +145,9 @@ async def test_the_error_for_a_request_without_tls_says_to_use_https(
     async with site.session.put(f"{plain}/v1/jobs/a", json={"shell": "true"}) as answer:
         assert (answer.status, (await answer.json(content_type=None))["code"]) == (400, "bad_request")
     async with Client(plain) as client:
-        with pytest.raises(Refused, match=r"uses TLS: its address begins with https://.*--tls auto.*PEERCRON_TOKEN"):
+        with pytest.raises(
+            Refused, match=r"uses TLS: its address begins with https://.*PEERCRON_TOKEN.*peercron token create"
+        ):
             await client.state.put("a", 1)
 
 

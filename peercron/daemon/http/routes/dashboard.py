@@ -87,7 +87,7 @@ def _completed_page(page: bytes, icons: bytes, names: Iterable[str]) -> bytes:
 
 @serves_response(api.PAGE)
 async def page(request: web.Request, _: NoQuery) -> web.Response:
-    """Open the dashboard. Needs no leader and no token: the page asks for a token if the cluster requires one."""
+    """Open the dashboard. Needs no leader and no token: the page itself asks for an access token."""
     return await _send_file(request, "index.html")
 
 

@@ -49,7 +49,7 @@ async def create_token(request: web.Request, body: api.AddTokenBody) -> api.Toke
     SHA-256 as `digest`.
 
     For the first token of a cluster, you must send both `digest` and, in the header `Authorization`, the token itself.
-    This proves that you have the token and will not be locked out once the cluster requires one. The rule does not
+    This proves that you have the token and will not be locked out once each caller needs one. The rule does not
     apply if you use a root credential, which is made from the cluster's secret.
     """
     if personal_token(request) is not None:

@@ -85,7 +85,7 @@ async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[Starte
     body become its params. Fields that exceed the limits of params are only in the payload.
 
     If the job has a `webhook_secret`, the request needs a valid signature and no token. Otherwise it needs a token with
-    scope run, if the cluster has tokens. GitHub's `ping` event starts no run.
+    scope run. GitHub's `ping` event starts no run.
 
     If the job is paused, or its overlap policy skips the run, the answer is 409 with the code `not_ready`. The same
     call can then be sent again, also with the same Idempotency-Key.
