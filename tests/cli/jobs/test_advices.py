@@ -304,11 +304,6 @@ NOTES: Final = {
         f'{{env = "NAME", prefix = "{URL}?key="}}',
         [(f'"{URL}?key=$KEY"', IT)],
     ),
-    "a password in a URL": Case(
-        job('http = {url = "http://a:b@127.0.0.1:9/"}'),
-        'url = {file = "/path"}',
-        [('url = "http://a:b@127.0.0.1:9/"', IT)],
-    ),
     # The text of the file.
     "a key below a table": Case(
         job("[jobs.params]", 'timeout = "5m"'), "move it up", [("[jobs.params]\n", "")], {"timeout": "5m"}

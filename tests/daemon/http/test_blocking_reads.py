@@ -93,7 +93,7 @@ async def test_a_change_during_a_long_list_is_new_for_the_next_request(
 ) -> None:
     for n in range(20):
         await site.put_job(f"job-{n:02d}")
-    index, view = site.node.state.index, jobs.job_view
+    index, view = site.node.state.index, jobs._job_view
     monkeypatch.setattr(
         "peercron.node.cooperative_iteration.TIME_SLICE_S", -1.0
     )  # the server pauses after each job of the list
@@ -102,12 +102,12 @@ async def test_a_change_during_a_long_list_is_new_for_the_next_request(
         apply(site.node.state, DeleteJob("default/job-19"), NOW_MS)
         apply(site.node.state, PauseJob("default/job-00"), NOW_MS)
 
-    def disturbed(state: ClusterState, job: Job) -> dict[str, Any]:
+    def disturbed(request, state: ClusterState, job: Job) -> dict[str, Any]:
         if job.key == "default/job-05":
             asyncio.get_running_loop().call_soon(meddle)
-        return view(state, job)
+        return view(request, state, job)
 
-    monkeypatch.setattr(jobs, "job_view", disturbed)
+    monkeypatch.setattr(jobs, "_job_view", disturbed)
     answer = await site.get("/v1/jobs")
     # A job that was deleted meanwhile is left out. The list has the log index at which the server began to make it.
     # So the next blocking read returns at once if a job changed after it was listed.
