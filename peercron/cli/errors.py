@@ -49,10 +49,7 @@ _ADVICE = {
     "no_leader": "see `peercron status`; reads work with --stale; writes need a majority of the nodes",
     "busy": "try again in a moment",
     "deadlock": "release the locks that you hold, and try again",
-    "unauthenticated": (
-        "pass an access token with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN; you can create a token "
-        "with the secret of the nodes: `peercron --addr HOST token create NAME --scope admin --secret-file FILE`"
-    ),
+    "unauthenticated": "pass an access token with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN",
     "locked": "wait longer with --wait, or see who holds the lock: `peercron lock show NAME`",
     "unknown_outcome": "first check whether the change was made, and repeat it only if not",
 }

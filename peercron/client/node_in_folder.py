@@ -20,28 +20,27 @@ class NodeInFolder(NamedTuple):
     is_own: bool
     serves: bool
 
-    @property
-    def has_default_port(self) -> bool:
-        return urlsplit(self.record.urls[0]).port == HTTP_PORT
-
 
 def node_in_folder() -> NodeInFolder | None:
     """Return the running node with its data in PEERCRON_DATA_DIR, or else in ./peercron-data/NAME.
 
-    Of several nodes, that at this host's default port counts. Raises Unreachable if none counts, and all have other
-    ports: the node at the default port is then of another cluster.
+    Of several nodes, that at this host's default port counts. Raises Unreachable if there are nodes, but none counts:
+    a guess could lead to another cluster.
     """
     nodes = list(_nodes())
-    found = [node for node in nodes if node.serves]
-    if len(found) > 1:
-        found = [node for node in found if node.has_default_port and is_local(split_address(node.record.address)[0])]
+    found = running = [node for node in nodes if node.serves]
+    if len(running) > 1:
+        found = [node for node in running if _is_default(node.record)]
     if len(found) == 1:
         return found[0]
-    if nodes and not any(node.has_default_port for node in nodes):
-        urls = ", ".join(sorted(node.record.urls[0] for node in nodes))
-        problem = "this folder has several nodes" if len(nodes) > 1 else "the node of this folder does not run"
-        raise Unreachable(f"{problem}: {urls}")
+    if nodes:
+        problem = "this folder has several nodes" if running else "the node of this folder does not run"
+        raise Unreachable(f"{problem}: {', '.join(sorted(node.record.urls[0] for node in running or nodes))}")
     return None
+
+
+def _is_default(record: NodeRecord) -> bool:
+    return urlsplit(record.urls[0]).port == HTTP_PORT and is_local(split_address(record.address)[0])
 
 
 def _nodes() -> Iterator[NodeInFolder]:

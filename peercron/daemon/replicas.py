@@ -72,7 +72,7 @@ async def enter_cluster(dependencies: NodeDependencies, certificates: NodeCertif
     given = dependencies.settings
     with closing(dependencies.data_dir()) as data_dir:
         try:
-            keep_tls(data_dir, given.tls)
+            keep_tls(data_dir, uses_tls=given.uses_tls)
         except DiskFull:  # a member must start on a full disk too
             if given.may_drop_tls:
                 raise

@@ -57,6 +57,7 @@ from peercron.node.membership.join import AddressLost
 from peercron.node.membership.non_member_requests import ClusterWithoutTls
 from peercron.node.membership.own_membership import FINAL
 from peercron.system.background_tasks import Tasks, start_task
+from peercron.system.config.kept_tls import forget_tls
 from peercron.system.config.own_service import own_steps, require_own_disk
 from peercron.system.config.settings import ReadSettings, Settings
 from peercron.system.host.full_disk_errors import disk_full
@@ -268,6 +269,7 @@ async def _start(
     try:
         await services.start(is_lazy=host is not None and is_lone(settings))
         await _start_node(node)
+        forget_tls(settings.data_dir, uses_tls=settings.uses_tls)
     except BaseException:
         await services.close()
         raise

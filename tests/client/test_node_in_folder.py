@@ -29,14 +29,14 @@ def run_node(tmp_path, monkeypatch):
 
 def test_a_running_node_is_found_with_a_credential(run_node):
     run_node("old", "127.0.0.1:8400", serves=False)
-    assert node_in_folder() is None
     run_node("n1", "127.0.0.1:8500")
     assert (locate().addresses, locate().credential[:9]) == (("http://127.0.0.1:8500",), "pcr_root_")
 
 
-def test_a_stopped_node_with_another_port_does_not_lead_to_the_default_port(run_node):
-    run_node("n1", "127.0.0.1:8500", serves=False)
-    with pytest.raises(Unreachable, match=r"does not run: http://127\.0\.0\.1:8500"):
+@pytest.mark.parametrize("address", ["127.0.0.1:8500", "127.0.0.2:8400", "127.0.0.1:8400"])
+def test_a_stopped_node_does_not_lead_to_whichever_cluster_has_the_default_port(run_node, address):
+    run_node("n1", address, serves=False)
+    with pytest.raises(Unreachable, match=f"does not run: http://{address}"):
         locate()
 
 

@@ -160,5 +160,5 @@ async def test_a_peer_without_tls_is_named_as_the_cause(
         await until(lambda: len(reasons(caplog)) >= 2)
     assert reasons(caplog) == {
         "TLS: the peer does not use TLS; give all nodes the same --tls, or all a certificate",
-        "the peer uses TLS, and this node does not (--tls-cert); give all nodes the same --tls",
+        "the peer uses TLS, and this node does not; give all nodes the same --tls",
     }

@@ -1,4 +1,4 @@
-"""What a task says about the access token of its runs."""
+"""The reach of the access token that the runs of a task get."""
 
 from __future__ import annotations
 

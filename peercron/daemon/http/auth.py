@@ -255,7 +255,7 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
     if not shown and not known.required:
         raise Refused("unauthenticated", ONLY_OWN_USER)
     if not shown:
-        detail = f"access token required: send `Authorization: Bearer pcr_…`; {GET_A_TOKEN}"
+        detail = f"access token required: send `Authorization: Bearer pcr_…`; {CREATE_A_TOKEN}"
         raise Refused("unauthenticated", detail)
     wall_ms = request.app[CLOCK].wall_ms()
     # The lookup is not constant-time. Its timing can only reveal digests, and no token can be derived from a digest.

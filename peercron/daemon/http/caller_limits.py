@@ -87,7 +87,7 @@ OF_APPLICATION: Final[Endpoints] = frozenset(
 
 @as_struct
 class CallerLimits:
-    """What a run, or the application of a worker, may use."""
+    """The limits of a run, or of the application of a worker."""
 
     namespace: str
     #: The id of the run. For a shard also that of its parent, which may be its PEERCRON_RUN_ID.

@@ -178,7 +178,7 @@ class Channel:
         """Read the peer's greeting. Returns whether it is complete."""
         buffer = self._buffer
         if buffer.startswith(_TLS_RECORDS):
-            reason = "the peer uses TLS, and this node does not (--tls-cert); give all nodes the same --tls"
+            reason = "the peer uses TLS, and this node does not; give all nodes the same --tls"
             raise PeerRejected(advised(reason, change_setting("--tls")))
         if not buffer.startswith(_MAGIC[: len(buffer)]):
             raise PeerRejected("not a peercron member: the greeting is missing")

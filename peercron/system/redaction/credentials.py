@@ -8,7 +8,9 @@ from peercron.first_use import lazy_pattern
 
 #: A password may contain "@", and people also leave "/" in it unescaped. Digits and a slash are a port and a path.
 #: So are digits before a quote that ends the URL, as in JSON. In "name:tag@sha256:…", the tag is that of an image.
-_IN_URL = lazy_pattern(r"""(://[^\s/:@\["]*:)(?!\d*[/?#]|\d+["'][,;)\]}]|[\w.-]+@sha256:)(?:[^\s/]*|[^\s@]*)@""")
+#: A user may contain "@" too, but then a slash means a path, as in git@host:org/repo@v1.
+_USER = r"""[^\s/:@\["]*(?:@[^\s/:\["]*(?=:[^\s/]*@))?"""
+_IN_URL = lazy_pattern(rf"""(://{_USER}:)(?!\d*[/?#]|\d+["'][,;)\]}}]|[\w.-]+@sha256:)(?:[^\s/]*|[^\s@]*)@""")
 _IN_ADDRESS = lazy_pattern(r"^((?:\w+://)?+[^:/\[]*:)(?!\d+/).*@", re.DOTALL)
 #: The signature in a PEERCRON_TOKEN. The second form is a token that has lost its beginning where a text was cut.
 _RUN_TOKEN = lazy_pattern(r"(?<=pcr_run_)[0-9a-f]+|[0-9a-f]{40}(?=_\d+_)")

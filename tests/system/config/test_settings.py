@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from peercron.errors import ConfigError
 from peercron.node.data_dir import DataDir
 from peercron.system.config.fields import FIELDS
-from peercron.system.config.kept_tls import keep_tls
+from peercron.system.config.kept_tls import forget_tls, keep_tls
 from peercron.system.config.settings import Settings, load
 from peercron.system.config.timeouts import PROFILES
 
@@ -424,10 +424,12 @@ def test_a_new_node_that_other_hosts_can_reach_has_tls(secret_file: str, tmp_pat
 def test_a_member_keeps_its_setting_of_tls_until_it_gets_another(secret_file: str, tmp_path: Path, had, given) -> None:
     flags = {"peers": "a,b,c", "secret_file": secret_file, "data_dir": str(tmp_path / "data"), "local": ("a",)}
     with contextlib.closing(DataDir(tmp_path / "data")) as data_dir:
-        keep_tls(data_dir, had)
+        keep_tls(data_dir, uses_tls=had == "auto")
         data_dir.found("peercron", "a:7400", ["a:7400"], lambda: "id")
         first = configure(tls=given, **flags)
-        keep_tls(data_dir, first.tls)
+        keep_tls(data_dir, uses_tls=first.uses_tls)
+        assert configure(**flags).tls == ("auto" if "auto" in (had, given) else "off"), "the start may still fail"
+        forget_tls(data_dir.path, uses_tls=first.uses_tls)
     for settings in (first, configure(**flags)):
         assert (settings.tls, settings.may_drop_tls) == (given or had, False)
 

@@ -146,3 +146,8 @@ def test_text_that_only_looks_like_a_password_stays(text):
 def test_the_token_of_a_run_is_hidden_also_if_it_was_cut():
     token = f"pcr_run_{'3f' * 20}_42_7a/1"
     assert not any("3f3f" in without_run_tokens(part) for part in (token, token[:30], token[5:]))
+
+
+def test_the_user_before_a_password_may_be_a_mail_address() -> None:
+    assert without_passwords("psql pg://ann@corp.example:pw@db/x") == "psql pg://ann@corp.example:***@db/x"
+    assert without_passwords(kept := "git+ssh://git@host:org/repo@v1") == kept
