@@ -75,7 +75,7 @@ COMPATIBILITY: dict[str, set[str]] = {
     },
     "core/queries/runs/packed_runs.py": {"level_of_field(field) > 2"},
     "core/validation/members.py": {"info.level < 1"},
-    "daemon/http/newer_keys.py": {"level < since"},
+    "daemon/http/newer_keys.py": {"level < since", "level < JOB_KEYS['shared_data'].since"},
     "formats/wire/snapshot_parts_reader.py": {"state.level > LEVEL"},
     "node/cluster_status.py": {"level < LEVEL"},
     "node/member_sessions.py": {"self._machine.state.level != self._level"},

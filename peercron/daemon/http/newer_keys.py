@@ -12,7 +12,7 @@ from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.namespaces import PurgeNamespace, SetNamespace
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.tokens import CreateToken
-from peercron.core.feature_level import LEVEL, objection, with_missing_members
+from peercron.core.feature_level import objection, with_missing_members
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import DeclaredPool
 from peercron.core.model.secrets import secrets_of_job
@@ -43,10 +43,11 @@ def refuse_newer_keys(state: ClusterState, command: Command) -> None:
 
 def _newer_job_keys(command: Command, level: int) -> Iterator[str]:
     lacking = [(name, field) for name, (field, since) in _NAMED_KEYS.items() if level < since]
-    for definition in command.definitions if level < LEVEL and isinstance(command, ApplyJobs) else ():
+    lacks_token_keys = level < JOB_KEYS["shared_data"].since
+    for definition in command.definitions if (lacking or lacks_token_keys) and isinstance(command, ApplyJobs) else ():
         given = (name for name, field in lacking if getattr(definition, field) != getattr(DEFAULTS, field))
         yield from (f"job {definition.key}: {name}" for name in given)
-        if level < JOB_KEYS["shared_data"].since:
+        if lacks_token_keys:
             if isinstance(definition.task, CommandTask) and definition.task.shares_data:
                 yield f"job {definition.key}: shared_data"
             if isinstance(definition.task, HttpTask) and definition.task.shares_token:
