@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+from contextlib import suppress
 from dataclasses import replace
 
 from peercron.client.node_directory import NodeRecord, write_record
 from peercron.system.config.settings import Settings
+from peercron.system.host.atomic_files import PRIVATE
 
 log = logging.getLogger(__name__)
 
@@ -37,6 +39,8 @@ async def publish_record(settings: Settings) -> None:
         log.info("record_not_written", extra={"reason": f"{error.strerror}, so commands on this host need --addr"})
         return
     try:
+        with suppress(OSError):  # some file systems have no modes
+            os.fchmod(descriptor, PRIVATE)
         await asyncio.Event().wait()
     finally:
         os.close(descriptor)

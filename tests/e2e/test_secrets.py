@@ -114,6 +114,7 @@ def jobs_of_each_kind(folder, url):
     env = {"env": {"SECRET": {"file": str(folder / "secret")}}}
     script = f'set -x; env; export -p; echo $SECRET; echo "$SECRET" | base64; {shlex.join(PRINT)} "$SECRET"'
     wait = f'echo "$SECRET"; touch {folder}/begun; until [ -e {folder}/go ]; do sleep 0.1; done; {script}'
+    http = {"url": {"file": str(folder / "url")}, "headers": {"X-Key": {"file": str(folder / "line")}}}
     check = {"name": "db", "service": {"command": ["sh", "-c", f"cat {folder}/secret; false"]}, "fall": 1}
     return {
         "command": {"command": PRINT, "mailto": "ops@example.org"} | env,
@@ -121,7 +122,7 @@ def jobs_of_each_kind(folder, url):
         "bash": {"command": ["bash", "-c", script]} | env,
         "dotenv": {"command": PRINT, "env_file": str(folder / ".env"), "memory_max": "1GiB"},
         "class": {"class": "tests.e2e.secret_printers:InWorker"} | env,
-        "http": {"http": {"url": {"file": str(folder / "url")}, "headers": {"X-Key": {"file": str(folder / "line")}}}},
+        "http": {"http": http | {"send_token": True}},
         "adopted": {"shell": wait, "nodes": ["n2"], "lost_after": "2m"} | env,
         "checked": {"shell": "true", "checks": [check]} | env,
     }

@@ -64,6 +64,7 @@ TESTS: Final = {
         "core/apply/test_refused_defaults.py::test_at_level_6_the_step_fails_and_its_retry_succeeds_after_the_upgrade",
         "core/apply/test_signature_defaults.py::test_a_reported_secret_is_not_inherited_from_level_7_on",
         "daemon/background/test_problem_watcher.py::test_a_full_disk_has_a_problem_of_its_own_from_level_7_on",
+        "core/apply/test_queued_calls.py::test_the_first_waiter_of_a_lock_passes_the_queue_of_a_node_from_level_7_on",
         "core/schedule/test_wrapping_ranges.py::test_a_cluster_at_level_6_gets_lists",
         "core/apply/test_tokens_after_restores.py::test_at_level_6_the_next_generation_begins",
         "core/apply/test_deleted_jobs.py::test_any_task_brings_a_job_back_through_a_file_or_at_level_6",

@@ -14,6 +14,7 @@ from peercron.core.model.locks import Claim
 from peercron.core.model.policies import Concurrency, FlowPolicy, Mode, Overlap, Require, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
+from peercron.core.queries.pools.capacity import has_room_for
 from peercron.core.queries.queues.call_retries import progress_of
 from peercron.views.calls import call_view
 from tests.core.builders import SECOND, done, finished, job, outcomes
@@ -201,6 +202,16 @@ def test_calls_do_not_circle_between_the_queues_of_a_free_lock_and_a_free_node()
     done(scene.state, release, scene.now_ms)
     scene.do(finished(scene.live[0]))
     assert scene.work_off() == list(map(str, range(16)))
+
+
+@pytest.mark.parametrize("level", [6, 7])
+def test_the_first_waiter_of_a_lock_passes_the_queue_of_a_node_from_level_7_on(level):
+    scene = scene_with("lock", 1, level)
+    hold_lock(scene)
+    scene.do(call(0))
+    (run_id,), (member_id,) = scene.state.runs, scene.state.members
+    waiting = replace(scene.state, room_queues={member_id: {"another run": 1}})
+    assert has_room_for(waiting, run_id, member_id) is (level == 7)
 
 
 def test_a_paused_job_takes_no_urgent_call():
