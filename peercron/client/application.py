@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
-from peercron.client import node_directory, pins
+from peercron.client import node_directory
 from peercron.client.default_addresses import default_addresses
 from peercron.client.imported_jobs import has_jobs
 from peercron.client.launcher.request_frames import PROTOCOL
@@ -199,6 +199,8 @@ def given_location() -> Location | None:
     """Return the cluster that the environment names, if it does. Raises ConfigError if the token does not fit."""
     if not (addresses := addresses_of_environment()):
         return None
+    from peercron.client import pins  # imported here, because the node of an application starts without http.client
+
     pin = pins.pin_in(token_of_environment())
     return Location(pins.given_urls(addresses.split(","), pin, os.environ.get("PEERCRON_CACERT")))
 
