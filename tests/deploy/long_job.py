@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from tests.deploy.systemd_host import Host
 
-SCRIPT = "echo started >> /tmp/starts; until [ -e /tmp/go ]; do sleep .2; done; peercron job list && touch /tmp/done"
+SCRIPT = (
+    "echo started >> /tmp/starts; until [ -e /tmp/go ]; do sleep .2; done; "
+    "peercron run show $PEERCRON_RUN_ID && touch /tmp/done"
+)
 
 
 def start_long_run(host: Host, options: str = "") -> None:

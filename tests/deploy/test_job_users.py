@@ -262,8 +262,8 @@ def test_a_named_user_reaches_a_node_whose_own_certificates_are_private(system, 
         host.run(f"install -m 0600 -o peercron /dev/stdin {file}", text)
         host.run(f"{INSTALL} --tls off --tls-cert {file} --tls-key {file} --tls-ca {file}")
         assert file in host.run("peercron config show | grep ^tls_ca")
-        shell = "! grep 'PRIVATE KEY' $PEERCRON_CACERT && echo listed $(peercron job list -o name)"
-        assert "listed once\n" in run_once(host, shell, "--user ann")
+        shell = "! grep 'PRIVATE KEY' $PEERCRON_CACERT && peercron run show $PEERCRON_RUN_ID && echo shown"
+        assert "\nshown\n" in run_once(host, shell, "--user ann")
         assert host.run("find /tmp -maxdepth 1 -name 'peercron-*' -user ann") == ""
 
 

@@ -41,6 +41,7 @@ from tests.core.fleet import add_fleet, end_patch, lose, start_patch
 from tests.daemon.http.conftest import NOW_MS, Site
 from tests.daemon.http.large_state import Size, add_live_runs, fill
 from tests.polling import until
+from tests.proxy_secret import FROM_PROXY
 
 pytestmark = pytest.mark.processes
 
@@ -371,7 +372,7 @@ async def administer(walk: Walk) -> None:
     token = "pcr_" + "a" * 40
     made = {"name": "one", "scopes": ["admin"], "digest": sha256(token.encode()).hexdigest()}
     await walk.ask("POST /v1/tokens", made, Authorization=f"Bearer {token}")
-    await walk.ask("POST /v1/tokens:personal", User="ada")
+    await walk.ask("POST /v1/tokens:personal", User="ada", **FROM_PROXY)
     await walk.ask("DELETE /v1/tokens/one?open=1", Authorization=f"Bearer {token}")
     backups = walk.site.app[BACKGROUND].backups
     await until(lambda: list_backups(backups.folder), timeout_s=600)  # the node saves it during the walk
