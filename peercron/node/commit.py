@@ -15,7 +15,7 @@ from peercron.node.port import NodePort
 log = logging.getLogger(__name__)
 
 #: The name that is logged for an anonymous caller.
-ANYONE = "anyone"
+UNKNOWN = "unknown"
 #: How long a request waits for the cluster. After that the outcome of a write is unknown.
 TIMEOUT_S = 5.0
 
@@ -39,7 +39,7 @@ def log_change(what: str, name: str, by: str, *, is_data: bool = False) -> None:
     """Log who changed something. Changes of data are only logged at level debug, because programs make many of them."""
     level = logging.DEBUG if is_data else logging.INFO
     if log.isEnabledFor(level):
-        log.log(level, "changed", extra={"what": what, "object": name, "by": by or ANYONE})
+        log.log(level, "changed", extra={"what": what, "object": name, "by": by or UNKNOWN})
 
 
 async def wait_applied(node: NodePort, done: Done) -> None:

@@ -2,7 +2,7 @@
 
 After a restart the node has only the state of its last snapshot. It applies the newer log entries when a leader says
 that they are committed. Until then the node also reads the tokens from these entries, because the cluster's first token
-may be among them. A node that knows no token would accept HTTP requests from anyone.
+may be among them. A node that knows no token would refuse it, and ask its own user for none.
 """
 
 from __future__ import annotations
