@@ -35,11 +35,6 @@ def pages(
             answers.append(page)
         yield rows
         count += len(rows)
-        if count >= most:
+        if count >= most or "next" not in page:
             return
-        if "next" in page:
-            place = {"after": page["next"]}
-        elif path == "/v1/jobs" and rows and "after" not in place and count < page["total"]:
-            place = {"offset": count}  # a node of release 0.2.0, whose responses have no `next`
-        else:
-            return
+        place = {"after": page["next"]}

@@ -97,7 +97,7 @@ def error_of(status: int, body: bytes, where: str, method: str = "GET") -> Peerc
     except (ValueError, KeyError, TypeError):
         return _not_a_node(f"unexpected HTTP {status} response (not problem+json)", status, where, method)
     error = _error_of_problem(status, problem, code, detail, found)
-    error.args = (received(error.message, problem.get("steps"), is_worker=None),)
+    error.args = (received(error.message, problem.get("steps")),)
     return error
 
 

@@ -44,8 +44,8 @@ MESSAGE_BODIES_MAX: Final = MESSAGE_BYTES_MAX // 4
 WAITING_MAX: Final = PENDING_MAX // 2
 #: How long opening a connection may take.
 OPEN_S: Final = 2.0
-#: If a WebSocket cannot be opened, the client sends separate HTTP requests for this long, and then tries again. The
-#: node may have an older release, or a proxy in front of the node may not support WebSockets.
+#: If a WebSocket cannot be opened, the client sends separate HTTP requests for this long, and then tries again. A
+#: proxy in front of the node may not support WebSockets.
 REFUSED_S: Final = 30.0
 
 _responses = msgspec.msgpack.Decoder(Responses)

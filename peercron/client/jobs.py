@@ -68,12 +68,9 @@ class Jobs:
         while True:
             page = await call(self._connection, jobs_api.LIST, query, params=_with_limit(query))
             found += page["jobs"]
-            if "next" in page:
-                query.after, query.offset = page["next"], 0
-            elif query.after is None and len(page["jobs"]) == PAGE and len(found) < page["total"]:
-                query.offset = len(found)  # release 0.2.0 returns no `next`
-            else:
+            if "next" not in page:
                 return found
+            query.after = page["next"]
 
     async def get(self, name: str) -> JobView:
         """Return one job: its definition, its next slot and its last outcome."""
@@ -246,8 +243,6 @@ async def _texts(
 ) -> AsyncIterator[bytes | None]:
     """Yield the text of one response, and then None if it is complete."""
     loop = asyncio.get_running_loop()
-    if not reader.begin({name.lower(): value for name, value in response.headers.items()}):
-        raise Unreachable("the node runs another release than the last one")  # a stream that ends would skip the node
     opened_s = loop.time()
     try:
         async for chunk in response.content.iter_any():
@@ -257,8 +252,7 @@ async def _texts(
     finally:
         if loop.time() - opened_s >= STREAM_SILENCE_S:  # the node waits for a live attempt
             patience.succeeded()
-    for part in reader.finish():
-        yield outputs.text_of(part)
+    reader.finish()
     yield None
 
 

@@ -7,7 +7,6 @@ from typing import Final
 
 from peercron.client.blocking_connection import Connection
 from peercron.client.errors import STREAM_SILENCE_S
-from peercron.client.old_outputs import OVERLAP_BYTES, OldResponse, offset_to_ask
 from peercron.errors import Busy, NoLeader, PeercronError, Unreachable
 from peercron.formats.outputs.frames import MEDIA_TYPE, FrameReader, Note
 from peercron.formats.outputs.pieces import Piece, gap_note
@@ -41,34 +40,22 @@ class Patience:
 class OutputReader:
     """Turns the responses of one or more nodes into one output. It does no IO.
 
-    The parts are pieces, and a note for each gap. For each request, call `query`, `begin`, `feed` and `finish`.
+    The parts are pieces, and a note for each gap. For each request, call `query`, `feed` and `finish`.
     """
 
     def __init__(self, attempt: int, *, follow: bool) -> None:
         self._query = ({"attempt": str(attempt)} if attempt else {}) | ({"follow": "1"} if follow else {})
-        self._offset = self._asked_at = 0
-        self._reader: FrameReader | OldResponse = FrameReader(0)
-        self._beginning = b""
-        #: True: the last response was that of release 0.4, which counts offsets in the short form.
-        self._asks_for_short_form = False
+        self._offset = 0
+        self._reader = FrameReader(0)
         #: True: no source has sent a part of the output. Bytes that were dropped for its size do not count.
         self.is_incomplete = False
         #: True: such a part is lost, or may be. Otherwise it is out of reach, or was removed for a limit.
         self.has_loss = False
 
     def query(self) -> dict[str, str]:
-        self._asked_at = offset_to_ask(self._offset) if self._asks_for_short_form else self._offset
-        return self._query | ({"offset": str(self._asked_at)} if self._asked_at else {})
-
-    def begin(self, headers: Mapping[str, str]) -> bool:
-        """Take the headers of a response, with names in lower case. False: drop it, and ask the same node again."""
-        is_framed = headers.get("content-type", "").startswith(MEDIA_TYPE)
-        self._asks_for_short_form = not is_framed
-        if is_framed:
-            self._reader = FrameReader(self._offset)
-            return self._asked_at == self._offset
-        self._reader = OldResponse(self._offset, self._beginning, is_tail=headers.get("peercron-log") == "tail")
-        return self._asked_at == offset_to_ask(self._offset)
+        """Return the query of the next request, and expect its response."""
+        self._reader = FrameReader(self._offset)
+        return self._query | ({"offset": str(self._offset)} if self._offset else {})
 
     def feed(self, chunk: bytes) -> list[Piece | Note]:
         """Take the next bytes of the response. Raises Unreachable if they are invalid."""
@@ -77,14 +64,10 @@ class OutputReader:
         except ValueError as error:
             raise Unreachable(f"the node has sent an invalid output: {error}") from None
 
-    def finish(self) -> list[Piece | Note]:
-        """Return the last parts of a response that has ended. Raises Unreachable if it has ended early."""
-        if isinstance(self._reader, OldResponse):
-            self.is_incomplete |= self._reader.has_late_note
-            return self._with_gaps(self._reader.finish())
+    def finish(self) -> None:
+        """Take the end of the response. Raises Unreachable if it has ended early."""
         if not self._reader.has_ended:
             raise Unreachable("the response broke off")
-        return []
 
     def _with_gaps(self, parts: list[Piece | Note]) -> list[Piece | Note]:
         whole: list[Piece | Note] = []
@@ -95,8 +78,6 @@ class OutputReader:
                 whole.append(part)
             elif part.data:
                 whole += [Note(part.offset, gap_note(part.offset - self._offset))] if part.offset > self._offset else []
-                if part.offset == len(self._beginning) < OVERLAP_BYTES:
-                    self._beginning += part.data[: OVERLAP_BYTES - part.offset]
                 self._offset = part.end
                 whole.append(part)
         return whole
@@ -114,20 +95,17 @@ def read_output(
     `reader` must then name its attempt. Raises the same errors as `Connection.request`.
     """
     while True:
-        opened_s, is_asked_again = None, False
+        opened_s = None
         try:
             silence_s = STREAM_SILENCE_S if patience else None
             query = {**params, **reader.query()}
-            with connection.streamed(path, query, HEADERS, silence_s) as (headers, chunks):
+            with connection.streamed(path, query, HEADERS, silence_s) as (_, chunks):
                 opened_s = connection.clock.monotonic()
-                if not reader.begin(headers):
-                    is_asked_again = True
-                    raise Unreachable("the node runs another release than the last one")
                 for chunk in chunks:
                     yield from reader.feed(chunk)
                     if patience:
                         patience.succeeded()
-            yield from reader.finish()
+            reader.finish()
         except PASSING as error:
             if patience is None:
                 raise
@@ -135,8 +113,7 @@ def read_output(
             if opened_s is not None and now_s - opened_s >= STREAM_SILENCE_S:  # the node waits for a live attempt
                 patience.succeeded()
             patience.failed(error, now_s)
-            if not is_asked_again:
-                connection.addresses = (*connection.addresses[1:], connection.addresses[0])
+            connection.addresses = (*connection.addresses[1:], connection.addresses[0])
             connection.pause(PAUSE_S)
         else:
             return

@@ -213,14 +213,6 @@ class Delivery:
         ).json
         return answer
 
-    # Old names of `extend_if_stale` and `post`, for programs written for release 0.2.0.
-
-    async def freshen(self) -> bool:
-        return await self.extend_if_stale()
-
-    async def ask(self, deed: str, more: Mapping[str, object] | None = None) -> dict[str, JsonValue]:
-        return await self.post(deed, more)
-
 
 class Item:
     """One received item.

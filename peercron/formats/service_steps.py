@@ -35,16 +35,6 @@ def step_views(*sources: object) -> list[ServiceStepView]:
     return views
 
 
-def received(text: str, views: object, *, is_worker: bool | None = False) -> str:
-    """Return the text of another process with its steps. `views` is its result of `step_views`.
-
-    None: the field is missing, so the text is of release 0.6.0 or older. Only then are its words read.
-    `is_worker` says which kind of process gets the text. None: a client.
-    """
-    if views is None:
-        # Imported here, because clients start without the table of settings.
-        from peercron.system.config.advice_patterns_of_0_6 import steps_for_client, steps_in_words
-
-        steps = steps_for_client(text) if is_worker is None else steps_in_words(text, is_worker=is_worker)
-        return advised(text, *steps)
+def received(text: str, views: object) -> str:
+    """Return the text of another process with its steps. `views` is its result of `step_views`."""
     return advised(text, *steps_in_views(views))

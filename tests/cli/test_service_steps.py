@@ -37,10 +37,10 @@ def set_status(shell: Shell, monkeypatch: pytest.MonkeyPatch, **more: object) ->
 
 @pytest.mark.parametrize(
     ("fields", "shown"),
-    [({"note_steps": [[{"action": "see_log"}]]}, [SEE_LOG]), ({"note_steps": [[]]}, []), ({}, [RESTART])],
-    ids=["stated", "none stated", "release 0.6.0"],
+    [({"note_steps": [[{"action": "see_log"}]]}, [SEE_LOG]), ({"note_steps": [[]]}, [])],
+    ids=["stated", "none stated"],
 )
-def test_the_words_of_a_note_count_only_if_its_node_sends_no_steps(
+def test_a_note_shows_only_the_steps_that_its_node_sends(
     shell: Shell, monkeypatch: pytest.MonkeyPatch, fields: dict[str, object], shown: list[str]
 ) -> None:
     set_status(shell, monkeypatch, notes=["restart it"], **fields)

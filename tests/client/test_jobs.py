@@ -86,8 +86,6 @@ def test_a_list_is_filtered_and_limited_by_the_node(
     ("pages", "places"),
     [
         ([{"jobs": ["a"], "total": 2, "next": "a"}, {"jobs": ["b"], "total": 2}], [{}, {"after": "a"}]),
-        # The responses of release 0.2.0 have no `next`.
-        ([{"jobs": ["a"] * PAGE, "total": PAGE + 1}, {"jobs": ["b"], "total": PAGE + 1}], [{}, {"offset": str(PAGE)}]),
     ],
 )
 def test_each_page_of_jobs_begins_where_the_last_one_ended(

@@ -191,19 +191,6 @@ def test_a_block_that_fails_returns_its_item(client: Client) -> None:
     assert second == {"token": 5, "reason": "later", "delay": "2000ms"}
 
 
-def test_a_delivery_has_the_methods_of_release_0_2_0(client: Client) -> None:
-    async def test() -> None:
-        found = await client.queue.receive(visibility="10s")
-        assert await found.ask(":extend", {"n": 1}) == {"expires_in": 10.0}
-        assert await found.freshen()
-        client.connection.replies[EXTEND] = [Refused("stale_token", "why")]
-        await asyncio.sleep(9.0)
-        assert not await found.freshen()
-
-    client.connection.run(test())
-    assert client.connection.take()[1] == (0.0, EXTEND, {"token": 5, "n": 1})
-
-
 def test_an_item_that_others_may_have_is_reported_as_lost(client: Client) -> None:
     client.connection.replies[ACK] = [Refused("stale_token", "why"), Refused("forbidden", "why")]
 

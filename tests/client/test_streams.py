@@ -116,11 +116,6 @@ def test_a_list_has_all_pages_and_the_index_of_the_first(node: Any) -> None:
     [
         ([{"jobs": [1, 2], "total": 3, "next": "b"}, {"jobs": [3], "total": 3}], [1, 2, 3]),
         ([{"jobs": [1, 2], "total": 2}], [1, 2]),
-        # The responses of release 0.2.0 have no `next`.
-        (
-            [{"jobs": [1] * JOBS_PAGE, "total": JOBS_PAGE + 1}, {"jobs": [2], "total": JOBS_PAGE + 1}],
-            [1] * JOBS_PAGE + [2],
-        ),
         ([{"jobs": [1] * JOBS_PAGE, "total": JOBS_PAGE}], [1] * JOBS_PAGE),
     ],
 )

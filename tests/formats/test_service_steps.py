@@ -1,10 +1,9 @@
-"""Steps reach other processes as data. Only the words of a process that sends none are read."""
+"""Steps reach other processes as data."""
 
 from __future__ import annotations
 
 import json
 
-import msgpack
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
@@ -14,8 +13,6 @@ from peercron.core.reasons import coded
 from peercron.core.reasons.texts import TEXTS
 from peercron.core.service_steps import (
     JOIN_ANEW,
-    RESTART,
-    SEE_LOG,
     ServiceStep,
     advised,
     change_setting,
@@ -26,20 +23,15 @@ from peercron.daemon.http.errors import BadRequest, response_to
 from peercron.errors import NoLeader
 from peercron.formats.service_steps import received, step_views
 from peercron.formats.wire import worker_messages as wire
-from peercron.node.workers.admission import WAS_REMOVED, rejection
+from peercron.node.workers.admission import rejection
 
-#: The patterns find SEE_LOG and RESTART in these words.
 WORDS = "see its log, and restart it"
 STATED = [(), (ServiceStep("force_new_cluster", ("--role", "voter"), "member", "the voter b"), ServiceStep("later"))]
 
 
 @pytest.mark.parametrize("steps", STATED)
-def test_the_words_of_this_release_are_never_read(steps):
+def test_a_text_gets_exactly_the_stated_steps(steps):
     assert steps_of(received(WORDS, json.loads(json.dumps(step_views(*steps))))) == steps
-
-
-def test_the_words_of_an_older_release_are_read():
-    assert steps_of(received(WORDS, None)) == (SEE_LOG, RESTART)
 
 
 @pytest.mark.parametrize("steps", STATED)
@@ -49,19 +41,6 @@ def test_an_error_of_the_api_brings_exactly_its_stated_steps(steps, error):
     assert steps_of(error_of(response.status, response.body, "a")) == steps
 
 
-@pytest.mark.parametrize(
-    ("detail", "steps"),
-    [
-        ("internal error; see the log of node a", (SEE_LOG,)),
-        ("start all members with the same --secret-file", (change_setting("--secret-file").of("member"),)),
-        ("worker w was removed; start it with an empty data directory", (JOIN_ANEW.of("worker"),)),
-        ("the name a is taken; choose another --name", ()),
-    ],
-)
-def test_an_error_of_an_older_node_gets_the_steps_of_its_words(detail, steps):
-    assert steps_of(error_of(409, json.dumps({"code": "conflict", "detail": detail}).encode(), "a")) == steps
-
-
 def steps_for_worker(message):
     return steps_of(wire.unpack_from_voter(wire.pack(message)).reason)
 
@@ -69,13 +48,6 @@ def steps_for_worker(message):
 @pytest.mark.parametrize("steps", STATED)
 def test_a_worker_gets_exactly_the_stated_steps_of_its_rejection(steps):
     assert steps_for_worker(wire.Rejected("any", advised(WORDS, *steps), retry=False)) == steps
-
-
-def test_the_rejection_of_an_older_voter_gets_the_steps_of_its_words():
-    reason = "this worker was removed from the cluster; to join again, start it with an empty data directory"
-    rejected = wire.unpack_from_voter(msgpack.packb(("rejected", ("removed", reason, False, 0))))
-    assert steps_of(rejected.reason) == (JOIN_ANEW,)
-    assert steps_for_worker(WAS_REMOVED) == (JOIN_ANEW.of("worker"),)
 
 
 @pytest.mark.parametrize(

@@ -122,7 +122,6 @@ JOIN_B = ServiceStep(Action.JOIN_ANEW, ("--join", "b:1"))
     ("reason", "damage", "step"),
     [
         (advised("in other words", JOIN_B), None, JOIN_B),
-        ("start it with --join b:1 and an empty --data-dir", None, JOIN_B),  # as release 0.6.0 has left it
         (advised("in other words", JOIN_B), "[{", JOIN_ANEW),
     ],
 )

@@ -82,7 +82,7 @@ def authorities_of(connection: Connection) -> dict[str, str]:
     try:
         return authorities_in(replace(connection, addresses=addresses).request("GET", PATH).body)
     except Refused as error:
-        if error.code not in ("not_found", "unauthenticated", "forbidden"):  # the route of 0.4.0 is not open
+        if error.code != "not_found":
             raise
         return {}
 

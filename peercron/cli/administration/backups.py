@@ -39,10 +39,6 @@ def of_cluster(options: Options) -> Listing:
     except Unreachable as error:
         error.add_note("without a node, name its data directory or --backup-dir: peercron snapshot list DIR")
         raise
-    except Refused as error:
-        if error.code != "not_found":
-            raise
-        raise PeercronError("the node has a release that saves no backups; upgrade it") from None
     rows: dict[str, dict[str, Any]] = {}
     places: dict[str, str] = {}
     for node in nodes:

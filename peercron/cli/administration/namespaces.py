@@ -7,13 +7,11 @@ from typing import TYPE_CHECKING
 import click
 
 from peercron.cli.administration.completion import named
-from peercron.cli.jobs.older_nodes import TOO_NEW
 from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_line, print_message, print_record, printed_rows
 from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import NAMESPACE_SCOPES
-from peercron.errors import PeercronError
 
 if TYPE_CHECKING:
     from peercron.formats.api.namespaces import NamespaceSettings
@@ -98,8 +96,6 @@ def rm(names: tuple[str, ...], purge: bool) -> None:
         for name in names:
             path = {"namespace": checked_name("namespace", name)}
             deleted.append(row := options.call(api.DELETE, api.DeleteNamespaceQuery(purge), path))
-            if purge and "purged" not in row:
-                raise PeercronError(f"only the settings of namespace {name} were deleted: --purge is {TOO_NEW}")
             print_message(options, f'namespace "{name}" {"purged" if purge else "deleted"}')
             for note in row.get("notes", ()):
                 print_line(f"note: {note}", err=True)

@@ -85,10 +85,7 @@ def _installed(host: Host, flags: Mapping[str, Any]) -> tuple[Service, Mapping[s
 
 
 def _json_value(value: object) -> object:
-    """Return a value for the JSON output. Integers become text, as programs written for release 0.2.0 expect.
-
-    The password of an address is hidden.
-    """
+    """Return a value for the JSON output. Integers become text, and the password of an address is hidden."""
     if isinstance(value, Path) or type(value) is int:
         return str(value)
     if isinstance(value, tuple):

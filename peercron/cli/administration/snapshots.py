@@ -145,15 +145,10 @@ def _preview(options: Options, file: Path, *, paused: bool, is_needed: bool) -> 
             f"{PATH}:preview", _body(file, "checking"), params=params, answer_s=RESTORE_S, again=True, method="POST"
         )
     except (Refused, OutcomeUnknown) as error:
-        if error.code == "not_found":
-            why = "the node runs an older release"
-            if is_needed:
-                raise PeercronError(f"cannot use --dry-run or --paused: {why}; upgrade it first") from None
-            print_line(f"peercron: {why}, so slots that have succeeded since the snapshot may run again", err=True)
-        elif is_needed or (isinstance(error, Refused) and error.code != "internal"):
+        if is_needed or (isinstance(error, Refused) and error.code != "internal"):
             raise
-        else:  # the restore itself may still work, and may be urgent
-            print_line(f"peercron: cannot show which slots will run: {error.message}", err=True)
+        # The restore itself may still work, and may be urgent.
+        print_line(f"peercron: cannot show which slots will run: {error.message}", err=True)
         return None
     preview: RestorePreview = answer.json
     return preview

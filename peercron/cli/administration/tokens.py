@@ -14,14 +14,13 @@ import click
 from peercron.cli.administration.authority import authorities_of, pin_for_secret, read_secret
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import conflict_advice
-from peercron.cli.jobs.older_nodes import TOO_NEW
 from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import Column, Row, format_instant, print_line, print_message, print_record, print_rows
 from peercron.cli.service_steps import print_steps
 from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope, parse_scopes
 from peercron.core.service_steps import Action, ServiceStep
-from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Problem
+from peercron.errors import OutcomeUnknown, PeercronError
 from peercron.system.host.atomic_files import sync_folder
 
 if TYPE_CHECKING:
@@ -144,7 +143,7 @@ def create(
     body = api.AddTokenBody(name, list(scopes), expires, digest_of(secret).hex(), group, namespace)
     advice = f"choose another name, or revoke the old token: peercron token revoke {name}"
     try:
-        with _written_to(out, secret), conflict_advice(advice), _upgrade_advice(scopes):
+        with _written_to(out, secret), conflict_advice(advice):
             row = caller.call(api.CREATE, body)
     except (OutcomeUnknown, KeyboardInterrupt):
         if not out:  # print the token all the same: the cluster may have stored it, and may now require it
@@ -158,18 +157,6 @@ def create(
         _explain(row, is_first=is_first)
     for note in row.get("notes", ()):
         print_line(f"note: {note}", err=True)
-
-
-@contextmanager
-def _upgrade_advice(scopes: tuple[str, ...]) -> Iterator[None]:
-    """Reword the refusal of an older node, which takes a scope in a namespace for a mistyped one."""
-    try:
-        yield
-    except ConfigError as error:
-        confined = [scope for scope in scopes if "@" in scope]
-        if confined and any(each.path == "scopes" and "must be a list" in each.message for each in error.problems):
-            raise ConfigError([Problem("scopes", f"{confined[0]} is {TOO_NEW}")]) from None
-        raise
 
 
 def _print_token(options: Options, row: Row, secret: str) -> None:

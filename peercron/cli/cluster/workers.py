@@ -57,7 +57,7 @@ def _state(row: WorkerView) -> str:
 
 
 def _faults(row: WorkerView) -> list[str]:
-    return [f"{each['cause']}; {each['remedy']}" for each in row.get("faults", ())]  # a node of 0.4.0 sends none
+    return [f"{each['cause']}; {each['remedy']}" for each in row.get("faults", ())]
 
 
 def _print_faults(options: Options, rows: list[WorkerView]) -> None:

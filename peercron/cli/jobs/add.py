@@ -11,7 +11,7 @@ from peercron.cli.administration.completion import complete_channel, complete_gr
 from peercron.cli.errors import Conflict
 from peercron.cli.instant_options import Time
 from peercron.cli.jobs.jobs_toml import print_notes, rows_have_notes
-from peercron.cli.jobs.older_nodes import send_to_any_release, upgrade_advice
+from peercron.cli.jobs.older_nodes import upgrade_advice
 from peercron.cli.jobs.scripts import script_option
 from peercron.cli.options import PATH, Options, common, name_and_value, options_of
 from peercron.cli.output import in_zone, instant_in_words, print_message, print_record
@@ -231,7 +231,7 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     method, path = ("PUT", job_path(name)) if replace else ("POST", "/v1/jobs")
     try:
         with upgrade_advice({"jobs": [definition]}):
-            answer = send_to_any_release(lambda job: options.connection().request(method, path, job), definition)
+            answer = options.connection().request(method, path, definition)
     except Refused as error:
         _note_missing_jobs(options, definition, error)
         if error.code != "conflict" or replace:

@@ -5,18 +5,17 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from peercron.cli.errors import CHANGES, OK
-from peercron.cli.jobs.older_nodes import TOO_NEW, send_to_any_release, upgrade_advice
+from peercron.cli.jobs.older_nodes import upgrade_advice
 from peercron.cli.jobs.scripts import print_script_diff
 from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.progress import while_waiting
-from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Problem, Refused, Unreachable
+from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.system.redaction.credentials import without_passwords
 from peercron.system.text.time_zones import Zone, named_zone
 from peercron.units import counted
@@ -79,11 +78,6 @@ def located_problems(files: FileSet, options: Options) -> Iterator[None]:
         with upgrade_advice(files.document):
             yield
     except ConfigError as error:
-        if any(
-            each.path == "more_owners" and each.message.startswith(("unknown key", TOO_NEW)) for each in error.problems
-        ):
-            cure = "upgrade the cluster, or apply the files of each owner on their own"
-            raise ConfigError([Problem("--prune", f"several owners need a node of release 0.5.0; {cure}")]) from None
         raise (files.with_file_names if options.output in ("json", "jsonl") else files.located)(error) from None
     except Refused as error:
         if error.code != "invalid" or options.output in ("json", "jsonl"):
@@ -121,15 +115,8 @@ def _send(options: Options, action: str, document: dict[str, Any], *, prune: boo
     with while_waiting(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
         connection, answer_s = options.connection(), count / JOBS_PER_SECOND
         answer_s += scripts_bytes(document) / SCRIPT_BYTES_PER_SECOND
-        send = partial(connection.request, "POST", f"/v1/{action}", params=params, answer_s=answer_s, again=again)
-        try:
-            sent = send_to_any_release(send, document)
-        except ConfigError as error:
-            if not take_over or all(each.path != "query.take_over" for each in error.problems):
-                raise
-            del params["take_over"]  # a node of release 0.5.0 always takes over
-            sent = send_to_any_release(send, document)
-    answer = sent.json
+        path = f"/v1/{action}"
+        answer = connection.request("POST", path, document, params=params, answer_s=answer_s, again=again).json
     others = [{"job": ""} | each for each in answer.get("resource_changes", ())]  # programs expect the key `job`
     return answer | {"changes": [*others, *answer["changes"]]}
 
@@ -153,7 +140,7 @@ def apply(paths: tuple[str, ...], prune: bool, take_over: bool, dry_run: bool) -
             answer = apply_changes(options, document, prune=prune, take_over=take_over)
     _print_answer(options, files, answer)
     changed = _counts(answer["changes"], "to {}" if dry_run else "{}d")
-    if answer.get("repeated") or (answer["changed"] and not changed):  # a node of release 0.5.0 omits `repeated`
+    if answer.get("repeated"):
         changed = f"{counted(answer['changed'], 'job')} (the first answer was lost)"
     print_message(options, f"{'would change' if dry_run else 'applied'}: {changed or 'nothing to do'}")
 

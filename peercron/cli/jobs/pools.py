@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 import click
 
 from peercron.cli.administration.completion import named
-from peercron.cli.jobs.older_nodes import upgrade_advice
 from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_record
@@ -52,7 +51,6 @@ def set_pool(name: str, size: int | None, rate: str | None) -> None:
     if size is None and rate is None:
         raise click.UsageError("nothing to set: give SIZE, --rate, or both")
     options, body = options_of(), api.PoolBody(size, rate)
-    with upgrade_advice({"pools": [{"name": name, "size": size or 0, "rate": rate}]}):
-        row = options.call(api.PUT_POOL, body, {"name": checked_name("pool", name)})
+    row = options.call(api.PUT_POOL, body, {"name": checked_name("pool", name)})
     limit = f", rate {row['rate']}" if "rate" in row else ""
     print_record(options, row, [("pool", f"{name}: {row['used']} of {row['size']} used{limit}")])

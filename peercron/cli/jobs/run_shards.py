@@ -53,7 +53,7 @@ def cause_lines(run: RunView, summary: ShardSummary) -> list[tuple[str, str]]:
 
 def _retry(run: RunView) -> str:
     """Return the command that repeats the failed shards of a run, or "" if their slot needs or allows none."""
-    # Such runs are no problem, so the node names no repair. Neither does a node of 0.4.0.
+    # Such runs are no problem, so the node names no repair.
     if "repair" not in run or run["state"] in ("succeeded", "cancelled"):
         return f"peercron run retry {run['id']} --failed"
     return repair_text(run["repair"]) if run["repair"] and run["repair"]["kind"] != "look" else ""

@@ -252,7 +252,7 @@ def _attempt(attempt: AttemptView, run_reason: str = "") -> str:
     text = f"{attempt['state']} on {attempt['node']}{code}, token {attempt['token']}  {times}"
     if why := "; ".join(filter(None, (reason, attempt["note"]))):
         text += f"  ({in_zone(why)})"
-    if peak_bytes := attempt.get("peak_bytes"):  # release 0.2.0 does not measure it
+    if peak_bytes := attempt.get("peak_bytes"):
         text += f"  CPU {short_duration(attempt['cpu_ms'] or 0)}, memory {bytes_text(peak_bytes)}"
     return f"{text}  why this node: {in_zone(attempt['why'])}" if attempt["why"] else text
 

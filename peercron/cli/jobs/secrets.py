@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from peercron.cli.administration.completion import named
-from peercron.cli.jobs.older_nodes import TOO_NEW
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, format_instant, print_message, print_record, print_rows, printed_rows
 from peercron.client.request_encoding import name_parameters, name_path
 from peercron.core.limits import SECRET_VALUE_BYTES_MAX
 from peercron.core.names import is_valid_name, short_name
-from peercron.errors import Refused
 from peercron.system.text.decoding import TextError, decode_text
 
 if TYPE_CHECKING:
@@ -27,16 +23,6 @@ TYPED_BYTES_MAX: Final = 1023
 #: In UTF-32, with a byte-order mark and a line end, the largest value has this size.
 INPUT_BYTES_MAX: Final = 4 * (SECRET_VALUE_BYTES_MAX + 3)
 _FROM_FILE: Final = "peercron secret set NAME < FILE"
-
-
-@contextmanager
-def _upgrade_advice() -> Iterator[None]:
-    try:
-        yield
-    except Refused as error:
-        if str(error).startswith("no route matches"):
-            raise Refused("unsupported", f"stored secrets: {TOO_NEW}") from None
-        raise
 
 
 @click.group()
@@ -57,7 +43,6 @@ Examples:
 )
 @named("name")
 @common()
-@_upgrade_advice()
 def set_secret(name: str) -> None:
     """Store a secret, or replace its value from the next attempt on.
 
@@ -98,7 +83,6 @@ def _read_value(name: str) -> str:
 
 @secret.command("list")
 @common()
-@_upgrade_advice()
 def list_secrets() -> None:
     """List the secrets, without their values."""
     options = options_of()
@@ -116,7 +100,6 @@ def list_secrets() -> None:
 @secret.command("rm")
 @named("names", nargs=-1, required=True, metavar="NAME…")
 @common()
-@_upgrade_advice()
 def remove_secrets(names: tuple[str, ...]) -> None:
     """Delete secrets. A secret that a job or a live run uses cannot be deleted."""
     options = options_of()

@@ -182,9 +182,6 @@ def _ask_member(options: Options, row: MemberView) -> tuple[Diagnosis | None, li
         what = f"the HTTP port does not answer: {error.message}"
         return None, [critical("http_unreachable", where, what, advised(advice, SEE_LOG))]
     except PeercronError as error:
-        if error.code == "not_found":
-            what = f"cannot check itself, because its release is too old: {row.get('version') or 'not known'}"
-            return None, [note("not_asked", where, what, "upgrade the node")]
         what = f"does not report its findings: {error.message}"
         return None, [note("not_asked", where, what, "run `peercron doctor --addr` with the address of this node")]
 

@@ -34,7 +34,7 @@ class Unavailable(NamedTuple):
     text: str
 
 
-#: The result of `fetch_problems`. None: the node has no list of problems, as in release 0.3.0.
+#: The result of `fetch_problems`. None: it has not been called yet.
 Fetched: TypeAlias = "Problems | Unavailable | None"
 
 
@@ -61,30 +61,27 @@ def fetch_problems(connection: Connection) -> Fetched:
     try:
         problems: Problems = connection.request("GET", "/v1/problems", params={"consistency": "stale"}).json
     except PeercronError as error:
-        text = f"cannot list the problems: {error.message}; try again, or run `peercron doctor`"
-        return None if error.code == "not_found" else Unavailable(text)
+        return Unavailable(f"cannot list the problems: {error.message}; try again, or run `peercron doctor`")
     return problems
 
 
 def verdict_text(cluster: Status, problems: Fetched) -> str:
-    """Return the verdict in words. A node of release 0.4.0 sends none, so it is derived from the rest."""
+    """Return the verdict in words. Without the problems, it is derived from the status."""
     if cluster["leader"] is None:
         return VERDICTS["no_leader"]
     if not cluster.get("planning", True):
         return VERDICTS["not_planning"]
     if not cluster.get("healthy") or "workers_awaited" in cluster.get("note_codes", ()):
         return "degraded"
-    if isinstance(problems, dict) and "verdict" in problems:
+    if isinstance(problems, dict):
         return VERDICTS.get(problems["verdict"], problems["verdict"])
     if "workers" in cluster and cluster["workers"]["counts"]["lost"]:
         return "degraded"
-    if isinstance(problems, Unavailable):
-        return "problems unknown"
-    return VERDICTS["attention"] if problems is not None and problems["problems"] else "healthy"
+    return "problems unknown" if isinstance(problems, Unavailable) else "healthy"
 
 
 def kind_text(kind: str, wording: Wording | None) -> str:
-    """Return the words that follow the name of a problem's subject. A node of an older release sends only the kind."""
+    """Return the words that follow the name of a problem's subject."""
     return kind.replace("_", " ") if wording is None else wording["words"]
 
 
@@ -111,7 +108,7 @@ def _rows_of(group: ProblemGroup) -> list[ProblemRow]:
         return ProblemRow(words=words, subject=subject, why=why, command=command, recovered="recovered" in group)
 
     others = group["jobs"][1:] if kind != "disconnected" else ()
-    command = received(repair_text(group.get("repair")) or group["command"], group.get("steps"), is_worker=None)
+    command = received(repair_text(group.get("repair")) or group["command"], group.get("steps"))
     return [
         row(group["subject"], group["reason"], command),
         *(row(job["key"], job["reason"], repair_text(job.get("repair"))) for job in others),

@@ -28,7 +28,7 @@ class _Group:
 
 
 def setting_differences(answers: Sequence[Diagnosis], roles: Mapping[str, str]) -> Iterator[Finding]:
-    """Yield a finding for each setting that differs. A node of an older release names none, and is left out."""
+    """Yield a finding for each setting that differs."""
     for key, shared in COMPARED.items():
         forms = {
             answer["node"]: answer["settings"][key]

@@ -78,7 +78,7 @@ def status() -> int:
 
 def _notes_with_steps(cluster: Status) -> list[str]:
     notes = zip_longest(cluster.get("notes", ()), cluster.get("note_steps", ()))
-    return [received(note, steps, is_worker=None) for note, steps in notes]
+    return [received(note, steps) for note, steps in notes]
 
 
 def _status_code(cluster: Status) -> int:

@@ -9,7 +9,7 @@ from peercron.cli.service.host import Host
 from peercron.cli.service.installed_node import installed_node
 from peercron.cli.service.plans import Plan
 from peercron.cli.service.unit_files import CREDENTIALS
-from peercron.errors import ConfigError, PeercronError, Problem, Refused
+from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.system.config.settings import Settings
 from peercron.units import counted
 from peercron.views.name_lists import first_names
@@ -62,9 +62,7 @@ def _stored_secrets(host: Host) -> list[Secret] | None:
         try:
             connection = node.connection(ASK_S, "", None)
             rows: list[Secret] = connection.request("GET", "/v1/secrets", params=params).json["secrets"]
-        except PeercronError as error:
-            if isinstance(error, Refused) and error.code == "not_found":  # an older release stores none
-                return []
-        else:
-            return rows
+        except PeercronError:
+            continue
+        return rows
     return None

@@ -96,7 +96,7 @@ class Cluster:
                     self.jobs.pop(name, None)
                 else:
                     self.jobs[name] = job
-            self._position, self.servers = position, page.get("servers", 0)  # release 0.4.0 does not tell
+            self._position, self.servers = position, page["servers"]
             for listener in tuple(self.listeners) if changed else ():
                 listener(changed.keys())
             return page["runs"]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import stat
 import sys
-from copy import deepcopy
 from typing import Any, Final
 
 from peercron.core.limits import ARGUMENT_BYTES_MAX
@@ -103,15 +102,6 @@ def insert_script_files(document: dict[str, Any], folder: str) -> list[Problem]:
             job.setdefault("script_name", script_name)
         del job["script_file"]
     return problems
-
-
-def without_script_names(document: dict[str, Any]) -> dict[str, Any]:
-    """Return a copy of a job file in which no job has `script_name`."""
-    document = deepcopy(document)
-    for job in _jobs_of(document):
-        if isinstance(job, dict):
-            job.pop("script_name", None)
-    return document
 
 
 def _script_of(job: dict[str, Any], path: str) -> str:

@@ -216,7 +216,7 @@ class Rejected:
     retry: bool
     #: With SESSION_IN_USE: the Raft term. A new leader restarts every lease, so the worker restarts its wait.
     term: int = 0
-    #: Only on the wire: `pack` takes them from `reason`, and `unpack_from_voter` puts them back. 0.6.0 sends none.
+    #: Only on the wire: `pack` takes them from `reason`, and `unpack_from_voter` puts them back.
     steps: tuple[ServiceStep, ...] | None = None
 
 
@@ -370,7 +370,7 @@ def unpack_from_voter(data: bytes) -> FromVoter | None:
     message: FromVoter | None = _unpack(data, _FROM_VOTER, FROM_VOTER_BYTES_MAX)
     if isinstance(message, Rejected):
         views = None if message.steps is None else step_views(*message.steps)
-        return replace(message, reason=received(message.reason, views, is_worker=True), steps=None)
+        return replace(message, reason=received(message.reason, views), steps=None)
     return message
 
 

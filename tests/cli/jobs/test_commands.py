@@ -11,8 +11,6 @@ from typing import Any
 import pytest
 
 from peercron.cli.jobs.commands import trigger_text
-from peercron.cli.options import Options
-from peercron.cli.pagination import pages
 from peercron.core.commands.runs import RunJob
 from peercron.errors import OutcomeUnknown
 from tests.cli.conftest import Shell
@@ -587,19 +585,6 @@ def test_a_long_list_is_printed_page_by_page(shell: Shell, monkeypatch: pytest.M
     monkeypatch.setattr("peercron.cli.pagination.PAGE", 2)
     assert [row["name"] for row in shell.json("job", "list")] == names
     assert shell.ok("job", "list", "-o", "name").split() == names
-
-
-def test_all_pages_are_read_from_a_node_of_release_0_2_0() -> None:
-    rows = [{"name": f"j{n}"} for n in range(5)]
-
-    class OldNode(Options):
-        def get(self, path: str, **params: Any) -> Any:
-            assert path == "/v1/jobs"
-            assert params.keys() <= {"limit", "offset"}
-            offset = params.get("offset", 0)
-            return {"jobs": rows[offset : offset + 2], "total": 5}
-
-    assert [len(page) for page in pages(OldNode(), "/v1/jobs", "jobs")] == [2, 2, 1]
 
 
 def test_changed_jobs_are_printed_as_json(shell: Shell) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -40,13 +39,8 @@ def test_programs_get_their_rows_and_the_other_notes_on_stderr(shell: Shell, com
 def test_the_notes_on_the_whole_file_come_before_the_last_line(
     shell: Shell, monkeypatch: pytest.MonkeyPatch, command: tuple[str, ...]
 ) -> None:
-    send = jobs_toml.send_to_any_release
-
-    def with_notes(*args: Any) -> Any:
-        answer = send(*args)
-        return type("Answer", (), {"json": answer.json | {"notes": ["one", "two"]}})
-
-    monkeypatch.setattr(jobs_toml, "send_to_any_release", with_notes)
+    send = jobs_toml._send
+    monkeypatch.setattr(jobs_toml, "_send", lambda *args, **more: send(*args, **more) | {"notes": ["one", "two"]})
     assert shell.ok(*command, "-f", "-", stdin=JOB).splitlines()[-3:-1] == ["note: one", "note: two"]
     assert shell(*command, "-f", "-", "-o", "json", stdin=JOB).stderr == "note: one\nnote: two\n"
 

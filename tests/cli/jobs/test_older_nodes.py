@@ -11,17 +11,15 @@ from peercron.client.blocking_connection import Connection
 from peercron.errors import ConfigError, Problem
 from tests.cli.conftest import Shell
 
-#: Release 0.4.0 refuses a script and a declared param with these messages.
-UNKNOWN, NO_TABLE = 'unknown key; write shell = "…" or command = ["…"]', "must be text, a number, true or false"
+UNKNOWN = "unknown key"
 
 
 @pytest.mark.parametrize(
     ("command", "problem", "is_newer"),
     [
         ("apply -f good.toml", Problem("jobs[0].script", UNKNOWN), True),
-        ("plan -f good.toml", Problem("jobs[0].params.day", NO_TABLE), True),
+        ("plan -f good.toml", Problem("jobs[0].script", UNKNOWN), True),
         ("job add a --script a.sh", Problem("script", UNKNOWN), True),
-        ("exec --script a.sh", Problem("script", UNKNOWN), True),
         ("apply -f good.toml", Problem("owner", "required with prune"), False),
         ("apply -f typo.toml", Problem("jobs[0].scirpt", UNKNOWN), False),
     ],

@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from peercron.cli.jobs import older_nodes
-from peercron.client.blocking_connection import Connection
-from peercron.errors import ConfigError, Problem
 from tests.cli.conftest import Shell
 from tests.cli.jobs.test_edit import editor
 
@@ -38,41 +34,6 @@ def test_each_resource_has_the_owner_of_its_file(shell: Shell, tmp_path: Path) -
         (tmp_path / f"{owner}.toml").write_text(f'owner = "{owner}"\n[pools.{owner}]\nsize = 1\n')
     shell.ok("apply", "-f", str(tmp_path), "--prune")
     assert [pool.get("owner") for pool in shell.json("job", "export")["pools"]] == ["crm", "shop"]
-
-
-def test_an_older_node_gets_the_resources_without_their_owners() -> None:
-    def send(body: dict[str, Any]) -> dict[str, Any]:
-        if "owner" in body["pools"]["db"]:
-            raise ConfigError([Problem("pools.db.owner", "unknown key")])
-        return body
-
-    body = {"pools": {"db": {"owner": "crm"}}, "calendars": [{"owner": "shop"}]}
-    assert older_nodes.send_to_any_release(send, body) == {"pools": {"db": {}}, "calendars": [{}]}
-
-
-def test_an_older_node_gets_a_pause_without_its_source() -> None:
-    def send(body: dict[str, Any]) -> dict[str, Any]:
-        if "by" in body["jobs"][0]["pause"]:
-            raise ConfigError([Problem("jobs[0].pause.by", "must be application")])
-        return body
-
-    others = [{}, {"pause": {"by": "application"}}]
-    sent = older_nodes.send_to_any_release(send, {"jobs": [{"pause": {"by": "hand", "why": "disks"}}, *others]})
-    assert sent == {"jobs": [{"pause": {"why": "disks"}}, *others]}
-    with pytest.raises(ConfigError):
-        older_nodes.send_to_any_release(send, {"jobs": [{"pause": {"by": "foot"}}]})
-
-
-def test_an_older_node_gets_the_request_without_take_over(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    request = Connection.request
-
-    def as_older_node(*args: Any, **more: Any) -> Any:
-        if "take_over" in more.get("params", ()):
-            raise ConfigError([Problem("query.take_over", "unknown parameter")])
-        return request(*args, **more)
-
-    monkeypatch.setattr(Connection, "request", as_older_node)
-    assert "1 created" in shell.ok("apply", "-f", "-", "--take-over", stdin=FILE)
 
 
 @pytest.mark.processes

@@ -7,9 +7,7 @@ from pathlib import Path
 import pytest
 
 from peercron.alerts.cron_subject import cron_subject
-from peercron.client.blocking_connection import Connection
 from peercron.core.model.task_kinds import CommandTask
-from peercron.errors import ConfigError, Problem
 from tests.cli.conftest import Shell
 
 SCRIPT = "#!/usr/bin/env python3\n" + "".join(f"print({n})\n" for n in range(9))
@@ -75,20 +73,6 @@ def test_a_cluster_at_level_5_takes_a_script_without_its_name(shell: Shell, tmp_
     shell.ok("apply", "-f", job_file(tmp_path))
     assert "script_name" not in shell.json("job", "show", "a")
     shell.ok("plan", "-f", job_file(tmp_path), "--detailed-exitcode")
-
-
-def test_a_node_of_0_5_gets_a_script_without_its_name(shell: Shell, tmp_path: Path, monkeypatch) -> None:
-    request = Connection.request
-
-    def refuse_names(self, method, path, body=None, **more):
-        if "script_name" in str(body):
-            raise ConfigError([Problem("jobs[0].script_name", "unknown key; did you mean script_file?")])
-        return request(self, method, path, body, **more)
-
-    monkeypatch.setattr(Connection, "request", refuse_names)
-    shell.ok("apply", "-f", job_file(tmp_path))
-    shell.ok("job", "add", "b", "--script", str(tmp_path / "dump db.py"))
-    assert [shell.json("job", "show", job)["script"] for job in "ab"] == [SCRIPT, SCRIPT]
 
 
 @pytest.mark.parametrize(

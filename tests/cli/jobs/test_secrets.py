@@ -5,7 +5,6 @@ import json
 import pytest
 
 from peercron.core.queries.secrets import ciphertext_of
-from peercron.errors import Refused
 from peercron.formats.wire.secret_keys import decrypt
 from tests.daemon.http.routes.jobs.test_secrets import NEW, OLD, use_secrets
 
@@ -48,11 +47,6 @@ def test_a_value_loses_only_its_last_line_ends(shell, encoding):
 def test_a_mistake_stores_nothing_and_shows_no_value(shell, arguments, stdin):
     result = shell("secret", "set", *arguments.split(), stdin=stdin)
     assert (result.exit_code, "hunter2" in result.output, shell.node.state.secrets) == (2, False, {})
-
-
-def test_a_node_without_the_route_is_called_too_old(shell):
-    shell.node.fails = Refused("not_found", "no route matches /v1/secrets/default/dsn")
-    assert "upgrade the cluster" in shell("secret", "set", "dsn", stdin="hunter2").output
 
 
 def test_job_add_names_a_stored_secret(shell):

@@ -10,7 +10,6 @@ import click
 import pytest
 
 from peercron.alerts.message import message_of
-from peercron.cli.monitoring.problems import verdict_text
 from peercron.client import Connection
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
@@ -222,15 +221,6 @@ def test_an_edit_before_the_failures_can_be_undone_as_printed(cluster: TroubledC
     repair(cluster, get(cluster, "/v1/problems")["problems"][0]["change"]["repair"]["command"])
     assert [job.definition for job in cluster.state.jobs.values()] == JOBS["runs"][:1]
     assert "repair" not in get(cluster, "/v1/problems")["problems"][0].get("change", {})
-
-
-def test_the_verdict_is_derived_if_an_older_node_sends_none(cluster: TroubledCluster) -> None:
-    hours(cluster, "x")
-    status, answer = get(cluster, "/v1/status"), get(cluster, "/v1/problems")
-    del answer["verdict"]
-    assert [verdict_text(status, each) for each in (answer, None)] == ["needs attention", "healthy"]
-    status["workers"]["counts"]["lost"] = 1
-    assert verdict_text(status, answer) == "degraded"
 
 
 def fail_once(cluster: TroubledCluster, name: str, node: str = "") -> str:

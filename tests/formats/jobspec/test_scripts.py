@@ -16,7 +16,7 @@ from peercron.formats.jobspec.file_sets import open_file_set
 from peercron.formats.jobspec.jobs_toml import open_jobs_file, to_toml
 from peercron.formats.jobspec.parse import read_document, read_job
 from peercron.formats.jobspec.render import render_job
-from peercron.formats.jobspec.scripts import read_script, without_script_names
+from peercron.formats.jobspec.scripts import read_script
 
 SCRIPT = "#!/bin/bash\necho Grüße\n"
 JOB = '[[jobs]]\nname = "a"\nscript_file = "bin/a.sh"\n'
@@ -162,9 +162,3 @@ def test_a_given_name_counts_and_goes_with_the_script(tmp_path):
     assert not read_job({"name": "a", "shell": "date", "script_name": "b"}).definition.task.script_name
     with pytest.raises(ConfigError, match="script_name: must be the name of a file"):
         definition(SCRIPT, script_name="../b")
-
-
-def test_an_older_node_gets_a_copy_of_the_file_without_the_names_of_scripts():
-    document = {"jobs": [{"name": "a", "script": "date", "script_name": "a.sh"}, "no table"]}
-    assert without_script_names(document) == {"jobs": [{"name": "a", "script": "date"}, "no table"]}
-    assert document["jobs"][0]["script_name"] == "a.sh"

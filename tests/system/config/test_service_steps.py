@@ -89,6 +89,12 @@ def test_a_step_about_the_other_kind_of_process_is_never_about_this_one():
     assert line.endswith(f"/var/lib/peercron-worker.old && {INSTALL} --worker --token-file -")
 
 
+@pytest.mark.parametrize("is_own", [True, False])
+def test_a_restart_names_its_host_unless_it_is_about_this_process(is_own):
+    steps = step_lines([SEE_LOG, RESTART], Installation(is_own=is_own))
+    assert ["on its host" in step for step in steps] == [not is_own] * 2
+
+
 def test_a_finding_gets_its_stated_steps_whatever_its_words_are():
     (line,) = lines_of_finding("node c", advised("see its log, and restart the worker", JOIN_ANEW), "")
     assert line.endswith("--join MEMBER --self c")

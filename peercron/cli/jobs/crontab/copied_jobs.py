@@ -72,7 +72,7 @@ def _has_had(options: Options, key: str, source: Source, owner: str) -> bool:
     try:
         answer: RevisionList = options.get(job_path(key, "/revisions"))
     except Refused as error:
-        if error.code != "not_found":  # the job is gone, or the node is too old for revisions
+        if error.code != "not_found":  # the job is gone
             raise
         return False
     return any(each["source"] == owner or source.may_have_had(each["source"]) for each in answer["revisions"])

@@ -155,7 +155,7 @@ def _has_repair(row: FlowView) -> bool:
 
 
 def _repair(row: FlowView, selection: str) -> str:
-    """Return the repair of a flow. Its retry names it by `selection`. A node of 0.4.0 sends no repair."""
+    """Return the repair of a flow. Its retry names it by `selection`."""
     repair = row.get("repair") or {"kind": "retry_flow", "command": ""}
     if repair["kind"] == "retry_flow":
         repair = {**repair, "command": f"peercron flow retry {selection}"}

@@ -21,7 +21,7 @@ ANSWER_S = 150.0
 
 
 def _problem_of(row: ChannelView) -> str:
-    why = row.get("drop_reason")  # a node of release 0.3.0 does not send it
+    why = row.get("drop_reason")
     return row["error"] or (f"an alert was dropped: {why}" if why else "–")
 
 

@@ -80,7 +80,7 @@ def _shared_errors(options: Options, since: str) -> list[str]:
     """Return a line for each error with which several jobs are failing."""
     try:
         found: Problems = options.get("/v1/problems", since=since)
-    except PeercronError:  # a node of release 0.3.0 cannot tell, and the table is complete without these lines
+    except PeercronError:  # the table is complete without these lines
         return []
     lines = []
     for problem in found["problems"]:

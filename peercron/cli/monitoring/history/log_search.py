@@ -58,8 +58,7 @@ def grep(text: str, since: str | None, job: str | None, count: int) -> int:
         Column("LINE", lambda row: plain_reason(row["line"]) if terminal_width(options) else row["line"], below=True),
         Column("RUN", lambda row: row["run"], wide=True),
     )
-    is_unknown = "gaps" not in answer and not answer["lines"]
-    is_incomplete = is_unknown or bool(answer["unsearched"])
+    is_incomplete = bool(answer["unsearched"])
     if answer["lines"] or not options.for_people:
         print_rows(options, answer["lines"], columns, name="run")
     else:
@@ -71,8 +70,6 @@ def grep(text: str, since: str | None, job: str | None, count: int) -> int:
         print_line(f"not searched: {_outputs_text(gap)}: {in_zone(gap['why'])}", err=True)
     for node in () if answer.get("gaps") else answer["unsearched"]:
         print_line(f"incomplete: the outputs of node {node} could not be searched", err=True)
-    if is_unknown:
-        print_line("the gaps of the search are unknown: the node runs an older release; ask an upgraded one", err=True)
     return DEGRADED if is_incomplete else OK if answer["lines"] else NOT_FOUND
 
 

@@ -104,18 +104,9 @@ class OverviewSource:
         raise last
 
     def fetch_jobs(self) -> list[JobSummary]:
-        """Return a short row for each job, from the node that has answered last.
-
-        Returns an empty list if that node runs a release before 0.3.0.
-        """
-        try:
-            answer: JobSummaries = (
-                self._connection(self.addresses[0]).request("GET", JOBS, params={"consistency": "stale"}).json
-            )
-        except PeercronError as error:
-            if error.code == "not_found":
-                return []
-            raise
+        """Return a short row for each job, from the node that has answered last."""
+        connection = self._connection(self.addresses[0])
+        answer: JobSummaries = connection.request("GET", JOBS, params={"consistency": "stale"}).json
         return answer["jobs"]
 
     def fetch_problems(self) -> Fetched:

@@ -190,7 +190,7 @@ class View:
 
 
 def acting_namespaces(status: Status) -> frozenset[str] | None:
-    """Return the namespaces in which the user has scope run. None: all, or an older node does not say."""
+    """Return the namespaces in which the user has scope run. None: all."""
     if "run" in status.get("scopes", ["run"]):
         return None
     return frozenset(name for name, scopes in status.get("namespace_scopes", {}).items() if "run" in scopes)
