@@ -188,7 +188,7 @@ class Refused(ProposalError):
 
     def __init__(self, code: str, detail: str = "", index: int = 0, *, reason: str = "") -> None:
         self.code: str = code
-        #: Only inside a node: the coded reason of `apply`, of which `detail` is the sentence.
+        #: The coded reason of which `detail` is the sentence, or "". A node sends only some reasons to its clients.
         self.reason: str = reason
         self.detail: str = str(detail)
         self.index: int = index

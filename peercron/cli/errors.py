@@ -97,7 +97,11 @@ def _advice(error: PeercronError, options: Options) -> str | None:
 
 
 def _lacks_tls(error: PeercronError) -> bool:
-    return error.code == "bad_request" and "uses TLS" in error.message
+    if not (isinstance(error, Refused) and error.reason):
+        return False  # checked first, so that other errors are printed without the import
+    from peercron.core.reasons import code_of
+
+    return code_of(error.reason) == "tls_required"
 
 
 def _message(error: PeercronError, options: Options) -> str:

@@ -382,7 +382,8 @@ class Connection:
             if link is not None:
                 link.close()
             reason = pins.explain_failure(error, pin, address) if pin else reason_of(error)
-            raise Unreachable(advised(f"cannot reach {shown_address(url.netloc)}: {reason}", reason)) from None
+            message = advised(f"cannot reach {shown_address(url.netloc)}: {reason}", reason)
+            raise pins.unreachable(error, message) from None
         return link
 
     def _pinned_context(self, address: str, pin: str, timeout_s: float) -> ssl.SSLContext:

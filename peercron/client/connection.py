@@ -439,7 +439,7 @@ class AsyncConnection:
         is_pinned = self._trusts_pin and not isinstance(error, aiohttp.ClientResponseError)
         reason = pins.explain_failure(error, self._pin, address) if is_pinned else _reason(error)
         shown = without_passwords(reason) if is_pinned else reason
-        return Unreachable(advised(f"cannot reach {shown_address(address)}: {shown}", reason))
+        return pins.unreachable(error, advised(f"cannot reach {shown_address(address)}: {shown}", reason))
 
     def _in_order(self) -> tuple[str, ...]:
         return self.addresses[self._first :] + self.addresses[: self._first]

@@ -64,6 +64,10 @@ class CredentialEnded(Refused):
     """The credential belongs to an attempt that has ended. The node has not looked at the request."""
 
 
+class CertificateRefused(Unreachable):
+    """The client does not trust the certificate of the node; nothing happened."""
+
+
 def more_informative(first: PeercronError, second: PeercronError) -> PeercronError:
     """Return the error that tells more about the request.
 
@@ -73,7 +77,7 @@ def more_informative(first: PeercronError, second: PeercronError) -> PeercronErr
     """
     if isinstance(first, OutcomeUnknown):
         return first
-    if CERTIFICATE_REFUSED in str(first) and isinstance(second, Unreachable) and CERTIFICATE_REFUSED not in str(second):
+    if isinstance(first, CertificateRefused) and type(second) is Unreachable:
         return first
     return first if isinstance(second, Unreachable) and not isinstance(first, Unreachable) else second
 
@@ -115,6 +119,10 @@ def _error_of_problem(status: int, problem: Any, code: str, detail: str, found: 
             return Compacted(int(problem.get("index", 0)), detail)
         case _ if found:
             return ConfigError(found)
+        case _ if "reason" in problem:
+            from peercron.core.reasons import coded  # imported here, because it loads the texts of all reasons
+
+            return Refused(code, detail, reason=coded(*problem["reason"]))
         case _:
             return Refused(code, detail)
 

@@ -13,12 +13,13 @@ from peercron.client.errors import (
     CERTIFICATE_REFUSED,
     PEER_PORT,
     PRINTS_PIN,
+    CertificateRefused,
     is_unknown_issuer,
     reason_of,
     verification_error,
 )
 from peercron.core.service_steps import advised, change_setting
-from peercron.errors import ConfigError, Problem
+from peercron.errors import ConfigError, Problem, Unreachable
 from peercron.formats.api.credentials import PIN_MARK, split_pin
 from peercron.system.net.node_urls import node_url
 from peercron.system.net.tls.handshake_errors import is_without_tls
@@ -125,6 +126,12 @@ def explain_failure(error: BaseException, pin: str, url: str) -> str:
     if verification_error(error) is not None:
         _known.pop((pin, url), None)
     return pinned_reason(error)
+
+
+def unreachable(error: BaseException, message: str) -> Unreachable:
+    """Return the exception for a connection that has failed with this error."""
+    is_refused = isinstance(error, PinRefused) or verification_error(error) is not None
+    return CertificateRefused(message) if is_refused else Unreachable(message)
 
 
 def pinned_reason(error: BaseException) -> str:

@@ -103,6 +103,7 @@ class ImportedModule:
     @property
     def is_missing(self) -> bool:
         """Return whether the import failed because the module does not exist."""
+        # Applications and shepherds of release 0.7.0 report only the sentence.
         return self.problem.startswith(f"this node has no Python module {self.module}")
 
     def targets(self, namespace: str = "default") -> dict[str, str]:

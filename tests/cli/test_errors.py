@@ -12,6 +12,7 @@ import pytest
 
 from peercron.cli.errors import print_error
 from peercron.cli.options import Options
+from peercron.client.errors import error_of
 from peercron.daemon.http.port import tls_required_response
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from tests.cli.conftest import Shell
@@ -32,10 +33,10 @@ def test_an_unreachable_node_is_reported_with_advice(shell: Shell) -> None:
 def test_an_empty_token_file_is_named_when_the_node_asks_for_a_token_or_for_tls(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    file, needs_tls = tmp_path / "token", json.loads(tls_required_response("https://a:8400").partition(b"\r\n\r\n")[2])
+    file, needs_tls = tmp_path / "token", tls_required_response("https://a:8400").partition(b"\r\n\r\n")[2]
     for content in ("", "pcr_1"):
         file.write_text(content)
-        for error in (Refused("unauthenticated", "token required"), Refused(needs_tls["code"], needs_tls["detail"])):
+        for error in (Refused("unauthenticated", "token required"), error_of(400, needs_tls, "a:8400")):
             print_error(error, Options(("a:8400",), str(file)))
             assert ("is empty" in " ".join(capsys.readouterr().err.split())) == (not content)
 

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from peercron.client.errors import (
+    CertificateRefused,
     error_of,
     foreign_response_error,
     more_informative,
@@ -26,7 +27,8 @@ from peercron.errors import Busy, Compacted, NoLeader, OutcomeUnknown, PeercronE
         (Unreachable("1"), Unreachable("2"), "2"),
         (Unreachable("1"), NoLeader("2"), "2"),
         (NoLeader("1"), Unreachable("2"), "1"),
-        (Unreachable("a: certificate is refused"), Unreachable("a: timed out"), "a: certificate is refused"),
+        (CertificateRefused("1"), Unreachable("2"), "1"),
+        (CertificateRefused("1"), CertificateRefused("2"), "2"),
         (NoLeader("1"), Busy("2"), "2"),
         (OutcomeUnknown("1"), Busy("2"), "1"),
     ],

@@ -84,7 +84,7 @@ def located_problems(files: FileSet, options: Options) -> Iterator[None]:
             raise
         from peercron.formats.jobspec.refusals import problem_of_refusal
 
-        if (problem := problem_of_refusal(files.document, error.message)) is None:
+        if (problem := problem_of_refusal(files.document, error.reason)) is None:
             raise
         raise files.located(ConfigError([problem])) from None
 

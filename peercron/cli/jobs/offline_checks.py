@@ -9,7 +9,6 @@ import click
 from peercron.cli.jobs.jobs_toml import located_problems, open_files
 from peercron.cli.options import PATH, common, options_of
 from peercron.cli.output import print_line, print_result, print_rows, short_name
-from peercron.errors import Refused
 from peercron.units import counted
 
 
@@ -29,14 +28,13 @@ def check(paths: tuple[str, ...]) -> None:
     """
     from peercron.formats.jobspec.commands import notes_without_cluster
     from peercron.formats.jobspec.parse import read_document
-    from peercron.formats.jobspec.refusals import refusal_of_cycle
+    from peercron.formats.jobspec.refusals import refuse_cycle
 
     options = options_of()
     files = open_files(paths, options)
     with located_problems(files, options):
         document = read_document(files.document)
-        if sentence := refusal_of_cycle(document):
-            raise Refused("invalid", sentence)
+        refuse_cycle(document)
     on_defaults = [(key, note) for key, notes in files.notes_on_defaults().items() for note in notes]
     places = {spec.key: place for place, spec in enumerate(document.specs)}
     for key, note in sorted([*notes_without_cluster(document), *on_defaults], key=lambda each: places[each[0]]):

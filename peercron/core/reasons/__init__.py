@@ -96,6 +96,18 @@ def parts_of(text: str) -> list[str]:
     return [MARK + _json(part) if isinstance(part, list) else str(part) for part in _parsed(text) or ()]
 
 
+def split_flaw(flaw: str) -> tuple[str, str]:
+    """Return the key that a flaw is about, or "", and the rest of its sentence.
+
+    The key begins the sentence. It cannot become an argument, because clusters have stored these reasons without it.
+
+    >>> split_flaw(coded("after_max", 8)), split_flaw("it is wrong")
+    (('after', 'must name at most 8 jobs, each once'), ('', 'it is wrong'))
+    """
+    key, found, message = (sentence := words(flaw)).partition(": ")
+    return (key, message) if found else ("", sentence)
+
+
 def free_text(level: int, text: str) -> str:
     """Return free text without a MARK at its beginning, so that nothing takes it for a coded reason.
 

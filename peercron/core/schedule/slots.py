@@ -432,10 +432,15 @@ def known_zone(trigger: Trigger) -> ZoneInfo:
     """Return the time zone of a trigger. Raises ScheduleError if this machine does not know it."""
     zone = zone_named(name := timezone_of(trigger))
     if zone is None:
-        similar = similar_zone(name)
-        advice = f"did you mean {similar}?" if similar else "write a name like Europe/Berlin, or UTC"
-        raise ScheduleError(f"timezone: {name!r} is not known; {advice}")
+        raise ScheduleError(f"timezone: {unknown_zone(name)}")
     return zone
+
+
+def unknown_zone(name: str) -> str:
+    """Return the message for the name of a time zone that this machine does not know."""
+    similar = similar_zone(name)
+    advice = f"did you mean {similar}?" if similar else "write a name like Europe/Berlin, or UTC"
+    return f"{name!r} is not known; {advice}"
 
 
 def _read(trigger: CronTrigger, text: str, pick: Pick) -> Slots:

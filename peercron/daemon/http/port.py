@@ -125,12 +125,12 @@ def tls_required_response(url: str) -> bytes:
         f"PEERCRON_TOKEN or PEERCRON_TOKEN_FILE: {CREATE_A_TOKEN} (a run that began before TLS was turned on keeps its "
         "old PEERCRON_URL and cannot use the cluster: start it again)"
     )
-    return _response(HTTPStatus.BAD_REQUEST, "bad_request", detail)
+    return _response(HTTPStatus.BAD_REQUEST, "bad_request", detail, reason=["tls_required"])
 
 
-def _response(status: HTTPStatus, code: str, detail: str) -> bytes:
+def _response(status: HTTPStatus, code: str, detail: str, **more: object) -> bytes:
     problem = {"type": f"urn:peercron:problem:{code}", "title": status.phrase, "status": status.value, "detail": detail}
-    body = encode_json({**problem, "code": code, "retryable": False, "errors": [], "steps": []})
+    body = encode_json({**problem, "code": code, "retryable": False, "errors": [], "steps": [], **more})
     lines = (
         f"HTTP/1.1 {status.value} {status.phrase}",
         "Content-Type: application/problem+json",

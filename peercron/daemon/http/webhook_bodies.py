@@ -17,7 +17,7 @@ from peercron.core.limits import (
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import Params, flaw, variable
 from peercron.core.model.task_kinds import HttpTask, Task
-from peercron.core.reasons import words
+from peercron.core.reasons import split_flaw
 from peercron.core.validation.params import flaw_of_run, only_declared
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.webhook_signatures import STANDARD, STRIPE
@@ -96,8 +96,8 @@ def params_of_call(
     if not definition.declared_params:
         return fitting_params(fields, definition.task, of_service=of_service, is_signed=is_signed)
     given = only_declared(definition, all_params(fields)) if of_service else all_params(fields)
-    if problem := words(flaw_of_run(definition, given)):
-        raise ConfigError([Problem(*problem.split(": ", 1))])
+    if problem := flaw_of_run(definition, given):
+        raise ConfigError([Problem(*split_flaw(problem))])
     taken = dict(given)
     left_out = [name[:NAME_LENGTH_MAX] for name in fields if name not in taken]
     return FittingParams(given, tuple(left_out[:LEFT_OUT_NAMED_MAX]))
@@ -115,9 +115,9 @@ def fitting_params(fields: Mapping[str, Any], task: Task, *, of_service: bool, i
     taken, variables = set[str](), set[str]()
     room = HEADER_PARAMS_BYTES_MAX if of_service and isinstance(task, HttpTask) else PARAMS_BYTES_MAX
     for name, value in sorted(given, key=lambda pair: len(pair[1]))[:FIELDS_CONSIDERED_MAX]:
-        problem = words(flaw(((name, ""),), task))
+        problem = flaw(((name, ""),), task)
         if problem and not (of_service or is_signed):
-            raise ConfigError([Problem(*problem.split(": ", 1))])
+            raise ConfigError([Problem(*split_flaw(problem))])
         size = len(f"{name}{value}".encode(errors="surrogatepass"))
         if problem or flaw(((name, value),), task) or variable(name) in variables or size > room:
             continue

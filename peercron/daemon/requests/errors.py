@@ -6,6 +6,7 @@ import logging
 from http import HTTPStatus
 from typing import Any, Final
 
+from peercron.core.reasons import parts_of, words
 from peercron.core.service_steps import SEE_LOG, advised
 from peercron.errors import Compacted, ConfigError, PeercronError, Problem, Refused
 from peercron.formats.service_steps import step_views
@@ -85,6 +86,9 @@ def problem_of(error: PeercronError, status: int, detail: str, path: str) -> dic
         "errors": [{"path": problem.path, "message": str(problem.message)} for problem in problems],
         "steps": step_views(advised(detail, error)),
     }
+    # Other reasons can have arguments that `detail` hides from the caller, such as the usage of a shared limit.
+    if isinstance(error, Refused) and error.code == "invalid" and (parts := parts_of(error.reason)):
+        body["reason"] = [words(part) for part in parts]
     # After this unknown outcome, unlike after a timeout, no retry can tell more.
     if isinstance(error, Compacted) or (isinstance(error, Refused) and error.code == "unknown_outcome"):
         body["index"] = error.index

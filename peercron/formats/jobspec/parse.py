@@ -13,7 +13,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.resources import Resource
 from peercron.core.names import is_valid_job_name, is_valid_name
-from peercron.core.reasons import words
+from peercron.core.reasons import split_flaw
 from peercron.core.validation.application_jobs import FIELDS_OF_APPLICATION_JOBS
 from peercron.core.validation.job_moves import flaws_of_moves
 from peercron.core.validation.jobs import flaw
@@ -183,10 +183,8 @@ def read_job(table: object, *, path: str = "", owner: str = "", may_move: bool =
         problems(key, PLACEHOLDER_FLAW)
     definition, status = _definition(job, owner, problems), read_status(job, problems)
     moved_from = read_moved_from(job, problems, may_move=may_move)
-    if not problems.found and (problem := words(flaw(definition) or flaw_of_defaults(definition))):
-        # `flaw` returns why the cluster would refuse the definition, in the form "key: message".
-        key, _, message = problem.partition(": ")
-        problems(key, message)
+    if not problems.found and (reason := flaw(definition) or flaw_of_defaults(definition)):
+        problems(*split_flaw(reason))  # the cluster would refuse the definition
     if problems.found:
         raise ConfigError(problems.found)
     notes = ("pause: has no effect without paused = true",) if job.pause is not None and job.paused is None else ()
@@ -253,7 +251,7 @@ def _read_jobs(
             spec = replace(spec, notes=(*spec.notes, *notes))
         specs[spec.key], paths[spec.key] = spec, path
     for key, reason in flaws_of_moves(specs, JobsDocument(tuple(specs.values())).moves):
-        problems(f"{paths[key]}.moved_from", words(reason).partition(": ")[2])
+        problems(f"{paths[key]}.moved_from", split_flaw(reason)[1])
     return tuple(specs.values())
 
 

@@ -1,46 +1,43 @@
-"""Finds the key of a job file that a refusal of the cluster is about.
-
-A node sends such a refusal as a sentence, without a key path. The sentence begins with the key and names the jobs.
-"""
+"""Finds the key of a job file that a refusal of the cluster is about, from the code and arguments of its reason."""
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from peercron.core.model.dependencies import cycle
-from peercron.core.reasons import coded, words
-from peercron.errors import ConfigError, Problem
-from peercron.first_use import lazy_pattern
+from peercron.core.reasons import coded, parts_of, split_flaw, words
+from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.jobspec.parse import JobsDocument, read_document
 
-_SENTENCE: Final = lazy_pattern(r"(?:job (?P<job>\S+): )?(?:(?P<key>[\w.]+): )?(?P<message>.*)", re.DOTALL)
+#: Code of a reason -> the index of its argument that has the jobs whose `after` is wrong. Blanks separate the jobs.
+_OF_AFTER: Final = {"after_unknown_job": 1, "after_too_many": 0, "after_cycle": 0}
 
 
-def problem_of_refusal(document: object, sentence: str) -> Problem | None:
-    """Return the refusal with the key path of the first job of the document that it names. None: it names none."""
+def problem_of_refusal(document: object, reason: str) -> Problem | None:
+    """Return a coded reason with the key path of the job that it is about. None: the document has no such job."""
     try:
         specs = read_document(document).specs
     except ConfigError:  # the node's release has other keys or rules
         return None
-    parts = _SENTENCE.fullmatch(sentence)
-    assert parts is not None
-    key, places = parts["key"], dict[str, tuple[int, str | None]]()
+    code, *arguments = parts_of(reason) or [""]
     for number, spec in enumerate(specs):
-        places |= dict.fromkeys(spec.moved_from, (number, "moved_from")) | {spec.key: (number, key)}
-        for name in (*spec.definition.include, *spec.definition.exclude):
-            if sentence == words(coded("unknown_calendar", name)):
-                return Problem(f"jobs[{number}].calendar", parts["message"])
-    for word in re.split(r"[\s,;:]+", sentence):
-        if word in places:
-            number, key = places[word]
-            message = parts["message"] if key == parts["key"] else sentence
-            return Problem(f"jobs[{number}].{key}" if key else f"jobs[{number}]", message)
+        calendars = (*spec.definition.include, *spec.definition.exclude)
+        follows = code in _OF_AFTER and spec.key in arguments[_OF_AFTER[code]].split()
+        if code == "invalid_job" and arguments[0] == spec.key:
+            key, message = split_flaw(arguments[1])
+        elif follows or (code == "unknown_calendar" and arguments[0] in calendars):
+            key, message = split_flaw(reason)
+        elif arguments and arguments[0] in spec.moved_from and code not in _OF_AFTER:
+            key, message = "moved_from", words(reason)
+        else:
+            continue
+        return Problem(f"jobs[{number}].{key}".rstrip("."), message)
     return None
 
 
-def refusal_of_cycle(document: JobsDocument) -> str:
-    """Return the sentence with which each cluster would refuse a cycle among the document's jobs, or ""."""
+def refuse_cycle(document: JobsDocument) -> None:
+    """Raise Refused, as each cluster would, if the document's jobs wait for each other."""
     upstreams = {spec.key: spec.definition.after for spec in document.specs}
-    waiting = cycle(upstreams, lambda key: upstreams.get(key, ()))
-    return words(coded("after_cycle", " after ".join(waiting))) if waiting else ""
+    if waiting := cycle(upstreams, lambda key: upstreams.get(key, ())):
+        reason = coded("after_cycle", " after ".join(waiting))
+        raise Refused("invalid", words(reason), reason=reason)

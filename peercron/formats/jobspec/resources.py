@@ -12,7 +12,7 @@ from peercron.core.model.namespaces import GroupScopes, Namespace
 from peercron.core.model.rates import NO_RATE, Rate, format_rate, parse_rate
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.model.tokens import NAMESPACE_SCOPES, Scope
-from peercron.core.reasons import words
+from peercron.core.reasons import split_flaw
 from peercron.core.row_copies import replace
 from peercron.core.schedule.zones import similar_zone, zone_named
 from peercron.core.validation.resources import flaw_of_resource
@@ -198,9 +198,8 @@ def _read_resource(table: object, kind: type[Table], path: str, owner: str) -> R
         resource = Namespace(entry.name, workers=entry.workers, pools=entry.pools, channels=entry.channels, allow=allow)
     if isinstance(own := table.get("owner"), str) and len(owner := own) > limits.NAME_LENGTH_MAX:
         add_problem("owner", f"must be text of at most {limits.NAME_LENGTH_MAX} characters")
-    if not problems and (problem := words(flaw_of_resource(resource))):
-        key, _, message = problem.partition(": ")
-        add_problem(key, message)
+    if not problems and (reason := flaw_of_resource(resource)):
+        add_problem(*split_flaw(reason))
     if problems:
         raise ConfigError(problems)
     return replace(resource, owner=owner)

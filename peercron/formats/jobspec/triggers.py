@@ -36,7 +36,7 @@ from peercron.core.model.triggers import (
 )
 from peercron.core.schedule.dialect_hints import EVERY_MS_MAX
 from peercron.core.schedule.in_words import date_texts
-from peercron.core.schedule.slots import check
+from peercron.core.schedule.slots import check, unknown_zone
 from peercron.core.schedule.zones import offset_at, zone_in_any_case, zone_named
 from peercron.formats.jobspec.health_checks import probe_duration_ms, read_url_probe, render_url_probe
 from peercron.formats.jobspec.inner_tables import OnTable
@@ -82,8 +82,8 @@ def read_trigger(table: JobTable, add_problem: AddProblem) -> Trigger:
     for key in DATE_KEYS:
         if getattr(table, key) is not None and given not in (["schedule"], ["every"]):
             add_problem(key, "allowed only with schedule or every")
-    if given != ["schedule"] and table.timezone and (problem := check(CronTrigger("0 0 * * *", table.timezone))):
-        add_problem("timezone", problem.removeprefix("timezone: "))
+    if given != ["schedule"] and table.timezone and zone_named(table.timezone) is None:
+        add_problem("timezone", unknown_zone(table.timezone))
     if len(given) == 1 and given[0] in TIME_KEYS:
         return _time_trigger(given[0], table, add_problem)
     if table.webhook_secret is not None and not table.webhook:

@@ -20,6 +20,7 @@ ENDED: Final = "membership-ended"
 #: This file exists if the node has seen a cluster. With --expect, it then founds no other one.
 CLUSTER_SEEN: Final = "cluster-seen"
 #: A membership that ends for this reason had no handover. So the node keeps its history, and brings it along.
+#: The note ENDED in the data directory has only the sentence, also from an older release. So do not reword this.
 RECOVERED_ELSEWHERE: Final = "another replica has recovered the cluster"
 
 

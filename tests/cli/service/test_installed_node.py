@@ -13,9 +13,9 @@ from peercron.cli.options import Options
 from peercron.cli.root import cli
 from peercron.cli.service.installed_node import advice_on_this_host
 from peercron.cli.service_steps import print_steps_of_error
+from peercron.client.errors import error_of
 from peercron.clock import SystemClock
 from peercron.daemon.http.port import tls_required_response
-from peercron.errors import Refused
 from peercron.formats.api.credentials import is_root_credential, split_pin
 from peercron.system.net.tls.authority import Authority
 
@@ -73,7 +73,7 @@ def test_another_user_is_told_so_if_only_root_can_read_the_settings(host, capsys
     host.install("--peers", "a")
     host.as_root = False
     body = tls_required_response("https://a:8400").partition(b"\r\n\r\n")[2]
-    error = Refused("bad_request", json.loads(body)["detail"])
+    error = error_of(400, body, "a:8400")
     print_error(error, Options())
     print_steps_of_error(Options(), error)
     (first, *advice) = capsys.readouterr().err.splitlines()

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.reasons import coded, words
+from peercron.core.reasons import coded
+from peercron.errors import Refused
 from peercron.formats.jobspec.parse import read_document
-from peercron.formats.jobspec.refusals import problem_of_refusal, refusal_of_cycle
+from peercron.formats.jobspec.refusals import problem_of_refusal, refuse_cycle
 
 JOBS = [
     {"name": "a", "shell": "true", "after": ["b"]},
@@ -22,15 +23,19 @@ JOBS = [
         (coded("move_live_runs", "default/old"), "jobs[1].moved_from"),
         (coded("invalid_job", "default/b", coded("chars_max", "pause.why", 9)), "jobs[1].pause.why"),
         (coded("move_live_runs", "default/ab"), None),
+        ("", None),  # a node of release 0.7.0 sends no reason
     ],
 )
-def test_a_refusal_belongs_to_the_first_job_that_it_names(reason: str, path: str | None) -> None:
-    problem = problem_of_refusal({"jobs": JOBS}, words(reason))
+def test_a_refusal_belongs_to_the_job_that_it_is_about(reason: str, path: str | None) -> None:
+    problem = problem_of_refusal({"jobs": JOBS}, reason)
     assert (problem and problem.path) == path
-    assert problem_of_refusal({"jobs": JOBS, "newer": 1}, words(reason)) is None
+    assert problem_of_refusal({"jobs": JOBS, "newer": 1}, reason) is None
 
 
 def test_a_cycle_needs_no_cluster() -> None:
-    assert refusal_of_cycle(read_document({"jobs": JOBS[:1]})) == ""
+    refuse_cycle(read_document({"jobs": JOBS[:1]}))
     jobs = [JOBS[0], {"name": "b", "shell": "true", "after": ["a"]}]
-    assert refusal_of_cycle(read_document({"jobs": jobs})).endswith("default/a after default/b after default/a")
+    with pytest.raises(Refused, match=r"default/a after default/b after default/a$") as refused:
+        refuse_cycle(read_document({"jobs": jobs}))
+    problem = problem_of_refusal({"jobs": jobs}, refused.value.reason)
+    assert (problem and problem.path) == "jobs[0].after"

@@ -13,8 +13,8 @@ from peercron.cli.jobs.crontab.entries import Entry, InvalidLine, Setting, empty
 from peercron.cli.jobs.crontab.job_names import plain_slug, slugs
 from peercron.cli.jobs.crontab.schedules import read_schedule
 from peercron.cli.jobs.crontab.tasks import CommandText, command_of
-from peercron.core.model.triggers import CronTrigger
-from peercron.core.schedule.slots import check
+from peercron.core.schedule.slots import unknown_zone
+from peercron.core.schedule.zones import zone_named
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_job
 
@@ -160,10 +160,10 @@ class _Converter:
         return Line(number, Result.ENVIRONMENT, notes=tuple(notes), refused=setting.bare)
 
     def _set_timezone(self, setting: Setting) -> Line:
-        problem = check(CronTrigger("0 0 * * *", setting.value or "UTC"))
-        self.wrong_timezone = setting.number if problem else 0
-        if problem:
-            return _cannot(setting.number, f"CRON_TZ: {problem.removeprefix('timezone: ')}")
+        is_unknown = zone_named(setting.value or "UTC") is None
+        self.wrong_timezone = setting.number if is_unknown else 0
+        if is_unknown:
+            return _cannot(setting.number, f"CRON_TZ: {unknown_zone(setting.value)}")
         self.timezone = setting.value
         note = "the lines below use this time zone; Debian's cron ignores CRON_TZ and uses the machine's zone"
         return Line(setting.number, Result.ENVIRONMENT, notes=(note,), refused=setting.bare)

@@ -1,4 +1,8 @@
-"""Says in the reason of a run why its result does not reach the later steps of its flow."""
+"""Says in the reason of a run why its result does not reach the later steps of its flow.
+
+A node reports a dropped result only by the note RESULT_DROPPED in the reason of the attempt. Journals and snapshots
+have these reasons, so `apply` must look for the note to reach the same state again.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Tells from the record of an attempt whether it has written output. A missing file proves nothing."""
+"""Tells from the record of an attempt whether it has written output. A missing file proves nothing.
+
+The stored record has the end of an attempt only as a sentence, so this module reads it: see `core.reasons.outcomes`.
+"""
 
 from __future__ import annotations
 

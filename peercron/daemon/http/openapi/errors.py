@@ -59,6 +59,8 @@ class ProblemDetails(JsonObject):
     retryable: true if nothing has changed and the same request may succeed later
     errors: parts of the request that are wrong
     steps: what `detail` asks of a service of systemd; missing before release 0.7.0
+    reason: for the command line: the code of the cause, followed by the values in `detail`; often missing, and may
+        change with each release
     index: present if `code` is `compacted`, which means that the cluster no longer has some of the requested
         changes; the client must list everything again, and then ask for the changes after this index. With
         `unknown_outcome`, it is present if the result of an earlier try may have been dropped, so no retry can succeed
@@ -73,6 +75,7 @@ class ProblemDetails(JsonObject):
     retryable: bool
     errors: list[ProblemItem]
     steps: list[ServiceStepView] | UnsetType = UNSET
+    reason: list[str] | UnsetType = UNSET
     index: Count | UnsetType = UNSET
 
 
