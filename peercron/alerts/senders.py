@@ -42,7 +42,7 @@ from peercron.system.host.file_status import is_file
 from peercron.system.host.references import Unresolved, resolve_reference
 from peercron.system.net.retry_after import retry_after_s
 from peercron.system.net.tls.extra_authorities import trust_for
-from peercron.system.text.decoding import without_byte_order_mark
+from peercron.system.text.decoding import TextError, without_byte_order_mark
 
 log = logging.getLogger(__name__)
 
@@ -341,6 +341,8 @@ async def _read(path: str, *, keeps_mark: bool = False) -> str:
     """Return the first non-empty line of a file with a secret, without the quotes around it. Raises MeansMissing."""
     try:
         return await in_daemon_thread(partial(_first_line, keeps_mark=keeps_mark), path)
+    except TextError as error:
+        raise MeansMissing(f"{path} {error}") from None
     except (OSError, ValueError) as error:
         raise MeansMissing(str(error)) from None
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import codecs
 import json
-import sys
 from contextlib import suppress
 from typing import Any, Final
 
@@ -32,6 +31,8 @@ class BodyCheck:
         self._is_found = not task.expect_body
         #: The end of the searched text, in which the expected text may begin.
         self._searched = ""
+        #: Why the body could not be searched.
+        self._undecodable = ""
         self._json = bytearray()
         self._size = 0
 
@@ -39,8 +40,12 @@ class BodyCheck:
         self._size += len(chunk)
         if self._task.expect_json and self._size <= HTTP_JSON_BYTES_MAX:
             self._json += chunk
-        if not self._is_found:
-            text = self._searched + self._decode(chunk)
+        if not self._is_found and not self._undecodable:
+            try:
+                text = self._searched + self._decoder.decode(chunk)
+            except UnicodeError as error:  # such as UTF-16 without a byte-order mark
+                self._undecodable = f"could not be read in its charset {self._charset}: {error}"
+                return
             self._is_found = self._task.expect_body in text
             self._searched = text[-len(self._task.expect_body) :]
 
@@ -50,7 +55,7 @@ class BodyCheck:
         A value of the body is masked before it is shortened, because the rest of a secret could not be recognized.
         """
         if not self._is_found:
-            return f"does not contain {self._task.expect_body!r:.100}"
+            return self._undecodable or f"does not contain {self._task.expect_body!r:.100}"
         if not self._task.expect_json:
             return ""
         if self._size > HTTP_JSON_BYTES_MAX:
@@ -63,16 +68,6 @@ class BodyCheck:
         except (ValueError, RecursionError):
             return "is not JSON"
         return _difference(json.loads(self._task.expect_json), found, "the JSON", mask)
-
-    def _decode(self, chunk: bytes) -> str:
-        held = self._decoder.getstate()[0]
-        try:
-            return self._decoder.decode(chunk)
-        except UnicodeError:  # unlike `bytes.decode`, the decoders of UTF-16 and UTF-32 demand a byte order mark
-            is_wide = self._charset in ("utf-16", "utf-32")
-            other = f"{self._charset}-{sys.byteorder[0]}e" if is_wide else "utf-8"
-            self._decoder = codecs.getincrementaldecoder(other)("replace")
-            return self._decoder.decode(held + chunk)
 
 
 def _codec_name(charset: str | None) -> str:

@@ -104,7 +104,7 @@ def test_the_password_comes_from_the_url_or_from_a_file(with_login, tmp_path, sc
     with pytest.raises(OSError, match=r"login of me@example.org failed: 535") as failure:
         send_mail(from_file, ["a@x.test"], MESSAGE)
     assert "old password" not in str(failure.value)
-    for encoding in ("utf-8-sig", "utf-16"):
+    for encoding in ("utf-8", "utf-8-sig"):
         file.write_bytes(f"{PASSWORD}\r\n".encode(encoding))
         send_mail(from_file, ["a@x.test"], MESSAGE)
     assert (len(server.got), len(server.logins)) == (3, 4)

@@ -22,6 +22,7 @@ from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import SMTP, Envelope, Session
 
 from peercron.alerts import daemon_threads, mail, senders
+from peercron.alerts.failures import MeansMissing
 from peercron.alerts.mail import MailSettings
 from peercron.alerts.message import Digest, Message, message_of
 from peercron.alerts.run_command import run_command
@@ -209,16 +210,20 @@ async def test_a_chat_channel_posts_title_and_text_to_the_url_in_its_file(
     assert "job backup failed" in body.decode()
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-async def test_the_file_of_a_url_may_come_from_windows(receiver, outbox, tmp_path, encoding):
-    (tmp_path / "url").write_bytes(f'"{receiver.url}/T0/secret"\r\n'.encode(encoding))
+async def test_the_file_of_a_url_may_come_from_windows(receiver, outbox, tmp_path):
+    (tmp_path / "url").write_bytes(f'"{receiver.url}/T0/secret"\r\n'.encode("utf-8-sig"))
     await send(outbox, Channel(ChannelKind.SLACK, file=str(tmp_path / "url")), message())
     assert [path for path, _, _ in receiver.got] == ["/T0/secret"]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-async def test_the_file_of_a_key_loses_its_byte_order_mark(receiver, outbox, tmp_path, encoding):
-    (tmp_path / "key").write_bytes("R0\r\n".encode(encoding))
+async def test_the_file_of_a_key_in_utf_16_is_refused(receiver, outbox, tmp_path):
+    (tmp_path / "key").write_bytes("R0".encode("utf-16"))
+    with pytest.raises(MeansMissing, match="key must be text in UTF-8"):
+        await send(outbox, Channel(ChannelKind.PAGERDUTY, receiver.url, str(tmp_path / "key")), message())
+
+
+async def test_the_file_of_a_key_loses_its_byte_order_mark(receiver, outbox, tmp_path):
+    (tmp_path / "key").write_bytes("R0\r\n".encode("utf-8-sig"))
     await send(outbox, Channel(ChannelKind.PAGERDUTY, receiver.url, str(tmp_path / "key")), message())
     assert json.loads(receiver.got[0][2])["routing_key"] == "R0"
 
@@ -230,7 +235,6 @@ async def test_the_file_of_a_key_loses_its_byte_order_mark(receiver, outbox, tmp
         ("utf-8-sig", [401, 200], ["\ufeffR0", "R0"]),
         ("utf-8-sig", [403, 403], ["\ufeffR0", "R0"]),
         ("utf-8-sig", [500], ["\ufeffR0"]),
-        ("utf-16", [200], ["R0"]),
         ("utf-8", [403], ["R0"]),
     ],
 )

@@ -58,10 +58,13 @@ def test_the_first_difference_of_the_json_is_named(expected: str, body: bytes, f
         ("punycode", "ä-".encode(), True),
         ("zlib", "ä".encode(), True),
         ("utf-16", "Jäger".encode("utf-16"), True),
-        ("utf-16", "Jäger".encode("utf-16")[2:], True),
-        ("utf-32", "Jäger".encode("utf-32")[4:], True),
     ],
 )
 def test_a_text_is_sought_in_the_charset_of_the_response(charset: str | None, body: bytes, *, found: bool) -> None:
     task = HttpTask("GET", "http://x/", expect_body="ä")
     assert flaw_of_response(task, body, charset) == ("" if found else "does not contain 'ä'")
+
+
+def test_a_body_that_its_charset_does_not_fit_fails_with_the_cause() -> None:
+    task = HttpTask("GET", "http://x/", expect_body="ä")
+    assert "could not be read in its charset utf-16" in flaw_of_response(task, "Jäger".encode("utf-16-le"), "utf-16")

@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 #: A terminal drops the rest of a line that has this many bytes: 1,024 on macOS, and 4,096 on Linux, with its end.
 TYPED_BYTES_MAX: Final = 1023
-#: In UTF-32, with a byte-order mark and a line end, the largest value has this size.
-INPUT_BYTES_MAX: Final = 4 * (SECRET_VALUE_BYTES_MAX + 3)
+#: Leaves room for a byte-order mark and line ends, which are no part of the value.
+INPUT_BYTES_MAX: Final = 2 * SECRET_VALUE_BYTES_MAX
 _FROM_FILE: Final = "peercron secret set NAME < FILE"
 
 

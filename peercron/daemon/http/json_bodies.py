@@ -24,4 +24,4 @@ async def json_body(request: web.Request) -> Any:
     """
     if request.content_type != "application/json" and not request.content_type.endswith("+json"):
         raise BadRequest("header.Content-Type", "must be application/json", code="media_type", status=415)
-    return parse_json(await request.read(), request.charset)
+    return parse_json(await request.read())

@@ -13,8 +13,6 @@ from peercron.system.config.fields import nearest
 from peercron.system.text.decoding import TextError, decode_text
 
 T = TypeVar("T")
-#: Encodings that cannot be recognized from the bytes. The header Content-Type must name them.
-_SINGLE_BYTE = frozenset({"iso-8859-1", "latin1", "windows-1252"})
 
 
 class BodyFields:
@@ -81,10 +79,10 @@ def fields_of(body: Any, known: tuple[str, ...]) -> BodyFields:
     return BodyFields(body)
 
 
-def parse_json(data: bytes, charset: str | None = None) -> Any:
+def parse_json(data: bytes) -> Any:
     """Parse a JSON body and return its value. Raises BadRequest if the body cannot be decoded or is not JSON."""
     try:
-        return msgspec.json.decode(data if data.isascii() and b"\0" not in data else _as_text(data, charset))
+        return msgspec.json.decode(data if data.isascii() and b"\0" not in data else decode_text(data))
     except TextError as error:
         raise BadRequest("body", str(error)) from None
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -93,8 +91,3 @@ def parse_json(data: bytes, charset: str | None = None) -> Any:
             raise BadRequest("body", "is empty; it must be JSON") from None
         hint = f"; JSON has no {' and no '.join(invalid)}" if invalid else ""
         raise BadRequest("body", f"is not JSON: {error}{hint}") from None
-
-
-def _as_text(data: bytes, charset: str | None) -> str:
-    """Decode a body. Use `charset` if it is in _SINGLE_BYTE; otherwise detect the encoding from the bytes."""
-    return data.decode(charset) if charset and charset.lower() in _SINGLE_BYTE else decode_text(data)

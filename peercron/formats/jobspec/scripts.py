@@ -12,8 +12,8 @@ from peercron.errors import Problem
 from peercron.system.shell.scripts import interpreter_of, normalized_script
 from peercron.system.text.decoding import TextError, decode_text
 
-#: No more is read of a script file. In UTF-32 with CRLF, an empty line takes 8 bytes.
-_FILE_BYTES_MAX: Final = 8 * (ARGUMENT_BYTES_MAX + 1)
+#: No more is read of a script file. With CR CR LF, an empty line takes 3 bytes, and so does a byte-order mark.
+_FILE_BYTES_MAX: Final = 3 * (ARGUMENT_BYTES_MAX + 1)
 #: A node takes no larger change. Each job is sent with its own copy of a script.
 SCRIPTS_BYTES_MAX: Final = 32 * 1024 * 1024
 TOO_MANY_SCRIPTS: Final = (

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import codecs
 import os
 import re
 from collections.abc import Callable, Mapping
@@ -42,7 +43,7 @@ from peercron.system.net.address import (
     with_port,
 )
 from peercron.system.net.forward_proxy import ForwardProxy, read_proxy
-from peercron.system.text.decoding import without_byte_order_mark
+from peercron.system.text.decoding import TextError, without_byte_order_mark
 from peercron.units import format_duration, format_size, parse_duration_ms, parse_size
 
 HTTP_PORT_OFFSET = 1_000
@@ -615,11 +616,11 @@ class _SettingsReader(ValueReader):
             return None
         try:
             content, warning = self.read_secret(path), readable_by_all(path)
-        except OSError as error:
+            # The cluster's secret keeps its mark: members, stored secrets and backups depend on each of its bytes.
+            secret = (without_byte_order_mark(content) if key == "proxy_secret_file" else content).strip()
+        except (OSError, TextError) as error:
             self.wrong(key, cannot_read(path, error))
             return None
-        # The cluster's secret keeps its mark: other members, stored secrets and backups depend on each of its bytes.
-        secret = (without_byte_order_mark(content) if key == "proxy_secret_file" else content).strip()
         if not secret:
             self.wrong(key, f"{path} is empty")
             return None
@@ -700,7 +701,7 @@ class _SettingsReader(ValueReader):
                 how = "write one to a file (openssl rand -hex 32), and let the proxy send it as the Basic password"
                 reason = f"requires --proxy-secret-file, because an address does not prove who sends: {how}"
                 self.wrong("trusted_proxies", advised(reason, change_setting("--proxy-secret-file")))
-        elif secret is not None and sign_in.secret == without_byte_order_mark(secret).strip():
+        elif secret is not None and sign_in.secret == secret.removeprefix(codecs.BOM_UTF8).strip():
             self.wrong("proxy_secret_file", f"has the secret of the cluster, which a proxy must not know; {make}")
         elif len(sign_in.secret) < SECRET_BYTES_ADVISED:
             self.wrong("proxy_secret_file", f"the secret must have at least {SECRET_BYTES_ADVISED} bytes; {make}")

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from peercron.system.text.decoding import without_byte_order_mark
+from peercron.system.text.decoding import TextError, without_byte_order_mark
 
 if TYPE_CHECKING:  # shepherds import this module, and must stay small
     from peercron.core.model.task_kinds import Reference
@@ -46,7 +46,10 @@ def read_secret(
     """Return a secret. A file loses its byte-order mark and its trailing newlines. `node` has the node's variables."""
     data = read_bytes(key, source, place, node, stored)
     if source in ("file", "credential"):
-        data = without_byte_order_mark(data)
+        try:
+            data = without_byte_order_mark(data)
+        except TextError as error:
+            raise Unresolved(f"{key}: {source} {place} {error}") from None
     return os.fsdecode(data if source == "env" else data.rstrip(b"\r\n"))
 
 

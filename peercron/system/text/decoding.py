@@ -1,30 +1,30 @@
-"""Decodes text files in UTF-8, UTF-16 or UTF-32, and converts their line ends.
+"""Decodes text files in UTF-8, and converts their line ends.
 
-Text in a single-byte encoding such as Latin-1 is refused, because its bytes do not say which encoding it is. A wrong
-guess would change names and commands silently.
+Text in any other encoding is refused. A wrong guess would change names and commands silently.
 """
 
 from __future__ import annotations
 
 import codecs
-from contextlib import suppress
-from json import detect_encoding
 
 from peercron.first_use import lazy_pattern
 
-_BYTE_ORDER_MARK = "\ufeff"
 #: Matches CR LF, and also CR CR LF, which results if a file is converted to Windows line ends twice.
 _LINE_END = lazy_pattern(r"\r{1,2}\n")
-_WIDE_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
-_CONTROL = lazy_pattern(r"[\x00-\x08\x0e-\x1f]")
+#: Matches the mark of UTF-16 or UTF-32 with a first character. A key of random bytes may begin with the mark alone.
+_WIDE_START = lazy_pattern(rb"(\xff\xfe|\0{0,2}\xfe\xff)\0{0,3}[\t-\xff]\0")
+_NOT_WIDE = (
+    "must be text in UTF-8, but has zero bytes, as UTF-16 has; save the file as UTF-8, or convert it: "
+    "iconv -f utf-16 -t utf-8"
+)
 
 
 class TextError(ValueError):
-    """The bytes are not text that can be read without guessing. The message says why."""
+    """The bytes are not text in UTF-8. The message says why, and how to convert them."""
 
 
 def decode_text(data: bytes, *, keep_invalid: bool = False) -> str:
-    """Return the text of a file: UTF-8, UTF-16 or UTF-32, with or without a byte-order mark.
+    """Return the text of a file in UTF-8, without its byte-order mark.
 
     Args:
         data: the whole content.
@@ -33,34 +33,31 @@ def decode_text(data: bytes, *, keep_invalid: bool = False) -> str:
 
     Raises TextError if the data cannot be decoded. The message says where the first invalid byte is.
 
-    >>> decode_text("Grüße".encode("utf-16"))
+    >>> decode_text("Grüße".encode("utf-8-sig"))
     'Grüße'
     """
-    encoding = detect_encoding(data)
-    if encoding.startswith("utf-8"):
-        try:
-            return data.decode(errors="surrogateescape" if keep_invalid else "strict").removeprefix(_BYTE_ORDER_MARK)
-        except UnicodeDecodeError as error:
-            raise TextError(_not_utf_8(data, error.start)) from None
+    if b"\0" in data[:4]:  # ASCII in UTF-16 is valid UTF-8, and the error of its parser would not name the cause
+        raise TextError(_NOT_WIDE)
     try:
-        return data.decode(encoding).removeprefix(_BYTE_ORDER_MARK)
+        return data.decode("utf-8-sig", "surrogateescape" if keep_invalid else "strict")
     except UnicodeDecodeError as error:
-        raise TextError(f"looks like {encoding.upper()}, but is damaged at byte {error.start + 1}") from None
+        line = with_newlines(error.object[: error.start].decode()).count("\n") + 1
+        raise TextError(
+            f"line {line}: byte 0x{error.object[error.start]:02x} is not UTF-8; save the file as UTF-8, or convert it: "
+            "iconv -f windows-1252 -t utf-8 (replace windows-1252 if the file has another encoding)"
+        ) from None
 
 
 def without_byte_order_mark(secret: bytes) -> bytes:
-    r"""Return the content of a secret's file without a byte-order mark, and in UTF-8 if the mark says UTF-16 or UTF-32.
+    r"""Return the content of a secret's file without the byte-order mark of UTF-8. It need not be text.
 
-    A key may be random bytes that begin like such a mark. So it must also look like text: each character of ASCII has a
-    zero byte in these encodings.
+    Raises TextError if it is text in UTF-16 or UTF-32, whose bytes would be another secret than the one that was meant.
 
-    >>> without_byte_order_mark("key".encode("utf-16")), without_byte_order_mark(b"caf\xe9")
+    >>> without_byte_order_mark("key".encode("utf-8-sig")), without_byte_order_mark(b"caf\xe9")
     (b'key', b'caf\xe9')
     """
-    if secret.startswith(_WIDE_MARKS) and b"\0" in secret:
-        with suppress(TextError):
-            if not _CONTROL.search(text := decode_text(secret)):
-                return text.encode()
+    if _WIDE_START.match(secret):
+        raise TextError(_NOT_WIDE)
     return secret.removeprefix(codecs.BOM_UTF8)
 
 
@@ -87,11 +84,3 @@ def with_newlines(text: str) -> str:
     ('a\nb\n', 'a\nb\n', 'a\rb\n')
     """
     return _LINE_END.sub("\n", text) if "\n" in text else text.replace("\r", "\n")
-
-
-def _not_utf_8(data: bytes, at: int) -> str:
-    line = with_newlines(data[:at].decode("latin-1")).count("\n") + 1
-    return (
-        f"line {line}: byte 0x{data[at]:02x} is not UTF-8; save the file as UTF-8, or convert it: "
-        "iconv -f windows-1252 -t utf-8 (replace windows-1252 if the file has another encoding)"
-    )

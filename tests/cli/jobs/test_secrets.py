@@ -26,7 +26,7 @@ def test_a_secret_is_set_listed_and_deleted(shell):
     assert shell.node.state.secrets == {}
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_value_loses_only_its_last_line_ends(shell, encoding):
     shell.ok("secret", "set", "shop/dsn", stdin=" ü\r\nb \r\n".encode(encoding))
     assert decrypt([OLD], ciphertext_of(shell.node.state, "shop", "dsn"), namespace="shop", name="dsn") == " ü\r\nb "
@@ -40,9 +40,10 @@ def test_a_value_loses_only_its_last_line_ends(shell, encoding):
         ("a/b/c", "x"),
         ("dsn", "\n"),
         ("dsn", b"hunter2\xff"),
+        ("dsn", "hunter2".encode("utf-16-le")),
         ("dsn", "x" * 65_537),
     ],
-    ids=range(6),
+    ids=range(7),
 )
 def test_a_mistake_stores_nothing_and_shows_no_value(shell, arguments, stdin):
     result = shell("secret", "set", *arguments.split(), stdin=stdin)

@@ -172,7 +172,7 @@ def test_data_without_its_secret_gets_no_new_one(host):
 def test_a_worker_gets_urls_and_a_private_token(host):
     host.status = "worker w, voter https://a:8400"
     assert "--token-file: required" in host.refusal("--worker", "--addr", "a")
-    output = host.install("--worker", "--addr", "a,b:1,https://c", "--token-file", "-", stdin=TOKEN.encode("utf-16"))
+    output = host.install("--worker", "--addr", "a,b:1,https://c", "--token-file", "-", stdin=TOKEN.encode("utf-8-sig"))
     assert "the worker runs: worker w, voter" in output
     assert host.files()["/etc/peercron/worker.token"] == (0o600, f"{TOKEN}\n".encode())
     host.status = "worker w, the token has expired"

@@ -104,17 +104,17 @@ async def test_params_are_checked_even_if_no_job_waits_for_the_event(site: Site)
     assert (answer.status, answer.json["errors"][0]["path"]) == (422, "params")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "iso-8859-1"])
-async def test_a_body_is_read_in_the_encoding_that_it_has(site: Site, encoding: str) -> None:
-    body = '{"name": "a", "shell": "echo grüße"}'.encode(encoding)
-    header = {"Content-Type": "application/json" + ("; charset=iso-8859-1" if encoding == "iso-8859-1" else "")}
-    answer = await site.ask("POST", "/v1/jobs", body, headers=header)
+async def test_a_body_may_have_a_byte_order_mark(site: Site) -> None:
+    body = '{"name": "a", "shell": "echo grüße"}'.encode("utf-8-sig")
+    answer = await site.ask("POST", "/v1/jobs", body, headers={"Content-Type": "application/json"})
     assert (answer.status, answer.json.get("shell")) == (201, "echo grüße")
 
 
-async def test_a_body_in_an_undeclared_encoding_is_refused_with_the_cause(site: Site) -> None:
-    answer = await site.ask(
-        "POST", "/v1/jobs", '{"name": "ü"}'.encode("latin-1"), headers={"Content-Type": "application/json"}
-    )
+@pytest.mark.parametrize(
+    ("charset", "cause"), [("iso-8859-1", "line 1: byte 0xfc is not UTF-8"), ("utf-16-le", "as UTF-16 has")]
+)
+async def test_a_body_in_another_encoding_is_refused_with_the_cause(site: Site, charset: str, cause: str) -> None:
+    headers = {"Content-Type": f"application/json; charset={charset}"}
+    answer = await site.ask("POST", "/v1/jobs", '{"name": "ü"}'.encode(charset), headers=headers)
     assert answer.status == 400
-    assert "line 1: byte 0xfc is not UTF-8" in answer.json["detail"]
+    assert cause in answer.json["detail"]

@@ -182,9 +182,8 @@ async def test_a_user_may_have_32_kib_of_groups_and_learns_what_to_do_beyond(sta
         assert (answer.status, "only the groups that peercron needs" in await answer.text()) == (status, status != 200)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-async def test_the_secret_of_a_proxy_loses_its_byte_order_mark(start_site, tmp_path, encoding):
+async def test_the_secret_of_a_proxy_loses_its_byte_order_mark(start_site, tmp_path):
     (path := tmp_path / "windows").touch(0o600)
-    path.write_bytes(f"{'p' * 32}\r\n".encode(encoding))
+    path.write_bytes(f"{'p' * 32}\r\n".encode("utf-8-sig"))
     site = await start_site(**SIGN_IN, proxy_secret_file=str(path))
     assert site.node.settings.sign_in.secret == b"p" * 32

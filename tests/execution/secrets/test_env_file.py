@@ -20,7 +20,7 @@ DSN=postgres://${USER}@${HOST:-db}/shop
 """
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 def test_a_file_means_what_python_dotenv_says_however_it_was_saved(encoding, line_end, monkeypatch):
     monkeypatch.delenv("HOST", raising=False)

@@ -66,9 +66,8 @@ async def test_a_command_gets_its_secrets_and_prints_masks(node, secret, tmp_pat
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-async def test_a_secret_from_windows_arrives_and_is_masked_without_its_mark(node, secret, tmp_path, encoding):
-    (tmp_path / "secret").write_bytes(f"{SECRET}\r\n".encode(encoding))
+async def test_a_secret_from_windows_arrives_and_is_masked_without_its_mark(node, secret, tmp_path):
+    (tmp_path / "secret").write_bytes(f"{SECRET}\r\n".encode("utf-8-sig"))
     task = task_of(shell=f'echo "${{#S}} {SECRET}"', env={"S": secret})
     assert (await node.run(task)).output_tail == f"{len(SECRET)} ***\n"
     assert without_secrets_of([task], SECRET) == "***"

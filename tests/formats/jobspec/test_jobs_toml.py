@@ -71,11 +71,9 @@ def test_a_missing_file_is_reported(tmp_path: Path) -> None:
 JOB = '# täglich\n[[jobs]]\nname = "a"\nshell = "echo ä"\n'
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
-def test_a_file_means_the_same_in_every_encoding_and_with_all_line_ends(
-    encoding: str, line_end: str, tmp_path: Path
-) -> None:
+def test_a_file_means_the_same_with_a_mark_and_with_all_line_ends(encoding: str, line_end: str, tmp_path: Path) -> None:
     path = tmp_path / "jobs.toml"
     path.write_bytes(JOB.replace("\n", line_end).encode(encoding))
     assert read_jobs_file(str(path)) == {"jobs": [{"name": "a", "shell": "echo ä"}]}

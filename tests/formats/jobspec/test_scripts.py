@@ -33,7 +33,7 @@ def job_file(folder, script, text=JOB):
     return folder / "jobs.toml"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize(
     "saved", [SCRIPT, SCRIPT[:-1], *(SCRIPT.replace("\n", end) for end in ("\r\n", "\r\r\n", "\r"))]
 )

@@ -11,13 +11,6 @@ from peercron.system.text.decoding import TextError, decode_text, has_invalid_by
 TEXT = 'name = "Grüße"\n'
 
 
-@pytest.mark.parametrize(
-    "encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"]
-)
-def test_every_unicode_encoding_gives_the_same_text(encoding: str) -> None:
-    assert decode_text(TEXT.encode(encoding)) == TEXT
-
-
 @pytest.mark.parametrize("data", [b"", b"a", b"\xef\xbb\xbf"])
 def test_short_files_are_read(data: bytes) -> None:
     assert decode_text(data) == data.decode("utf-8-sig")
@@ -36,9 +29,16 @@ def test_invalid_bytes_can_be_kept_to_refuse_only_their_lines() -> None:
     assert not has_invalid_bytes(second)
 
 
-def test_damaged_utf_16_is_refused() -> None:
-    with pytest.raises(TextError, match="looks like UTF-16, but is damaged at byte 7"):
-        decode_text("abc".encode("utf-16")[:-1])
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-be"])
+@pytest.mark.parametrize("keep_invalid", [False, True])
+def test_a_wide_encoding_is_refused_with_a_hint(encoding: str, *, keep_invalid: bool) -> None:
+    with pytest.raises(TextError, match=r"as UTF-16 has; save the file as UTF-8, or .*iconv"):
+        decode_text(TEXT.encode(encoding), keep_invalid=keep_invalid)
+
+
+def test_a_byte_order_mark_does_not_shift_the_invalid_byte() -> None:
+    with pytest.raises(TextError, match=r"^line 3: byte 0xfc"):
+        decode_text(b"\xef\xbb\xbfa\n\n\xfc")
 
 
 @pytest.mark.parametrize(
@@ -56,10 +56,9 @@ def test_line_ends_become_newlines(text: str, expected: str) -> None:
     assert with_newlines(text) == expected
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_settings_and_tokens_are_read_in_every_encoding(encoding: str, tmp_path: Path) -> None:
+def test_settings_and_tokens_may_have_a_byte_order_mark(tmp_path: Path) -> None:
     config, token = tmp_path / "node.toml", tmp_path / "token"
-    config.write_bytes('peers = "127.0.0.1:7400"\r\nname = "n1"\r\n'.encode(encoding))
-    token.write_bytes("pcr_1\r\n".encode(encoding))
+    config.write_bytes('peers = "127.0.0.1:7400"\r\nname = "n1"\r\n'.encode("utf-8-sig"))
+    token.write_bytes("pcr_1\r\n".encode("utf-8-sig"))
     assert load({"config": str(config)}, {}).name == "n1"
     assert Options(token_file=str(token)).connection().token == "pcr_1"

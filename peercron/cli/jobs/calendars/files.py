@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import csv
 import re
 from dataclasses import dataclass
@@ -86,20 +85,14 @@ def read_calendar(data: bytes, name: str, options: IcsOptions | None = None) -> 
 
 
 def _decoded(data: bytes, name: str) -> str:
-    """Return the text of a file, with plain line ends. Raises ConfigError.
-
-    Only the names of days depend on the encoding, and they are ignored. So a list of days that is not Unicode can be
-    read as Windows-1252, whatever it is. Not so iCalendar, whose titles count for `--ignore`.
-    """
+    """Return the text of a file, with plain line ends. Raises ConfigError."""
     is_ics = _ICS.search(data) is not None
     try:
         return with_newlines(decode_text(_FOLD.sub(b"", data) if is_ics else data))  # a fold may split a character
     except TextError as error:
         if data.startswith(_WORKBOOKS):
             raise ConfigError([Problem(name, "is a workbook or an archive; save the days as CSV")]) from None
-        if is_ics or b"\0" in data:
-            raise ConfigError([Problem(name, str(error))]) from None
-    return with_newlines(data.removeprefix(codecs.BOM_UTF8).decode("cp1252", errors="replace"))
+        raise ConfigError([Problem(name, str(error))]) from None
 
 
 def _within_limit(rules: list[str], today: date) -> tuple[list[str], list[str]]:

@@ -23,7 +23,7 @@ RULES = ["2026-12-25", "2026-12-31..2027-01-01", "05-01", "sat"]
         ),
     ],
 )
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_common_notations_of_days_are_accepted(text: str, encoding: str) -> None:
     assert parse_rules(text.encode(encoding), "holidays") == RULES
 
@@ -121,12 +121,12 @@ def test_a_row_that_may_be_a_range_never_becomes_single_days(text: str, message:
 
 
 def table_of_japan(days):
-    """Return a file in the form in which Japan publishes its holidays. In Shift JIS, 表 ends with a backslash."""
+    """Return the table in which Japan publishes its holidays, converted to UTF-8."""
     rows = [f"{day.year}/{day.month}/{day.day},休日表" for day in days]
-    return "\r\n".join(["国民の祝日・休日月日,国民の祝日・休日名称", *rows, ""]).encode("cp932")
+    return "\r\n".join(["国民の祝日・休日月日,国民の祝日・休日名称", *rows, ""]).encode()
 
 
-def test_a_long_table_in_shift_jis_keeps_all_its_days():
+def test_a_long_table_keeps_all_its_days():
     days = [
         date(1955, 1, 1) + timedelta(days=n // 8 * 199 + (0, 1, 2, 20, 50, 90, 130, 170)[n % 8]) for n in range(1_067)
     ]
@@ -151,8 +151,10 @@ def test_a_table_with_too_many_rules_loses_its_oldest_days_with_a_note():
         ("2026-12-24..2026-12-26,圣诞节", "gbk"),
     ],
 )
-def test_the_encoding_of_names_does_not_matter(text, encoding):
-    assert read_calendar(text.encode(encoding), "h.csv") == (["2026-12-24..2026-12-26"], [])
+def test_a_list_must_be_in_utf_8(text, encoding):
+    assert read_calendar(text.encode(), "h.csv") == (["2026-12-24..2026-12-26"], [])
+    with pytest.raises(ConfigError, match=r"h.csv: line 1: byte 0x.. is not UTF-8; save the file as UTF-8"):
+        read_calendar(text.encode(encoding), "h.csv")
 
 
 def test_a_workbook_is_refused_with_one_message():

@@ -97,11 +97,11 @@ def test_an_observance_is_no_holiday(mark):
     assert read(data, observances=True, ignore=("halloWEEN",))[0] == ["2026-12-25"]
 
 
-def test_encodings_and_line_ends_do_not_matter():
+def test_folds_marks_and_line_ends_do_not_matter():
     data = ics("DTSTART:20270101  SUMMARY:Neujahrsgrüße")
     folded = data.replace("ü".encode(), b"\xc3\r\n \xbc")
     padded = data.replace(b"\r\n", b" \r\n")
-    for saved in (folded, padded, data.decode().encode("utf-16"), b"\xef\xbb\xbf" + data, data.replace(b"\r\n", b"\r")):
+    for saved in (folded, padded, b"\xef\xbb\xbf" + data, data.replace(b"\r\n", b"\r")):
         assert read(saved) == (["2027-01-01"], [])
 
 

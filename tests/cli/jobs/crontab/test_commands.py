@@ -137,9 +137,9 @@ def test_a_missing_file_is_reported() -> None:
     assert "/nowhere/tab" in result.stderr
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
-def test_a_crontab_means_the_same_in_every_encoding_and_with_any_line_end(encoding: str, end: str) -> None:
+def test_a_crontab_means_the_same_with_a_mark_and_with_any_line_end(encoding: str, end: str) -> None:
     lines = ("# täglich", 'NAME="Grüße"', "@daily echo $NAME", "")
     result = call("import", "--tz", "UTC", "--host", "web1", "--of-user", "-", stdin=end.join(lines).encode(encoding))
     (job,) = tomllib.loads(result.stdout)["jobs"]

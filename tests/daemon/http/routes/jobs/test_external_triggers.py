@@ -144,9 +144,8 @@ async def test_calls_of_known_services_run_the_job_with_the_unchanged_payload(ho
     assert answer.status == (202 if sender == "GitLab" else 403)  # GitLab's token does not sign the body
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-async def test_the_file_of_a_secret_may_come_from_windows(hooked: Site, tmp_path: Path, encoding: str) -> None:
-    (tmp_path / "secret").write_bytes(f"{SECRET}\r\n".encode(encoding))
+async def test_the_file_of_a_secret_may_come_from_windows(hooked: Site, tmp_path: Path) -> None:
+    (tmp_path / "secret").write_bytes(f"{SECRET}\r\n".encode("utf-8-sig"))
     assert (await hooked.ask("POST", "/v1/hooks/hooked", headers={"X-Gitlab-Token": SECRET})).status == 202
 
 
