@@ -208,9 +208,7 @@ class NodePort(Protocol):
         """Authenticate the worker on a new connection, and serve it until either side closes the connection."""
         ...
 
-    async def read_worker_output(
-        self, worker_id: str, run_id: str, token: int, offset: int, true_offset: int | None = None
-    ) -> OutputPiece | None:
+    async def read_worker_output(self, worker_id: str, run_id: str, token: int, offset: int) -> OutputPiece | None:
         """Send a `ReadOutput` to a worker. None: this node does not serve it, or got no answer in time."""
         ...
 

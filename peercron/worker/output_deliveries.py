@@ -22,7 +22,7 @@ from peercron.execution.outputs.copies import make_copy
 from peercron.execution.outputs.unwritten_outputs import text_in_place_of_file
 from peercron.execution.reconciler.interfaces import Key
 from peercron.formats.outputs.losses import Incomplete
-from peercron.formats.outputs.packing import for_release_0_4
+from peercron.formats.outputs.packing import short_copy
 from peercron.formats.wire.worker_messages import Spec, UploadOutput
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.session import WorkerSession
@@ -207,9 +207,8 @@ class OutputDeliveries:
             self.unsent.save(unsent)
             return True
         verdict = await self._send(unsent, data)
-        # A voter of release 0.4 refuses more than the short form.
-        tries_short = isinstance(verdict, Refused) or (verdict is None and tried_s > LONG_UPLOAD_S_MAX)
-        if tries_short and (short := await asyncio.to_thread(for_release_0_4, data)) != data:
+        tries_short = verdict is None and tried_s > LONG_UPLOAD_S_MAX
+        if tries_short and (short := await asyncio.to_thread(short_copy, data)) != data:
             verdict = await self._send(unsent, short)
         if verdict is None:
             return False

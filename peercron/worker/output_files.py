@@ -18,7 +18,7 @@ from peercron.execution.outputs.missing_files import why_incomplete
 from peercron.execution.outputs.removals import may_be_removed
 from peercron.execution.outputs.retention import prune, remove_expired
 from peercron.execution.outputs.segments import TIMES_SUFFIX
-from peercron.execution.outputs.short_form import end_of, read_any_piece, short_form
+from peercron.execution.outputs.short_form import end_of, read_any_piece
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.pieces import TIME_RECORD, Piece
@@ -40,13 +40,9 @@ async def read_piece(executor: Executor, folder: Path, request: ReadOutput) -> O
     is_live = (request.run_id, request.token) in executor.running
     try:
         if (path := executor.log_path(request.run_id, request.token)) is not None:
-            if request.true_offset is not None:
-                piece = await asyncio.to_thread(_read, path, request, request.true_offset)
-                why = await asyncio.to_thread(why_incomplete, path) if is_live and not request.true_offset else ""
-                return replace(piece, may_be_lost=True) if why else piece
-            text = await asyncio.to_thread(short_form, path, has_ended=not is_live)
-            data = text[request.offset :][: min(request.bytes_max, OUTPUT_PIECE_BYTES_MAX)]
-            return OutputPiece(request.number, data, len(text))
+            piece = await asyncio.to_thread(_read, path, request, request.true_offset or 0)
+            why = await asyncio.to_thread(why_incomplete, path) if is_live and not request.true_offset else ""
+            return replace(piece, may_be_lost=True) if why else piece
     except OSError as error:
         log.info("output_not_read", extra={"run": request.run_id, "reason": str(error)})
         return OutputPiece(request.number, b"", None, may_be_lost=True)

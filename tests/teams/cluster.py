@@ -106,8 +106,7 @@ class Member(FakeNode):
         self.cluster.changes.append(f"renewal of {lease}")
         return ttl_ms
 
-    async def read_worker_output(self, worker_id, run_id, token, offset, true_offset=None):
-        start = true_offset or 0
+    async def read_worker_output(self, worker_id, run_id, token, start):
         return OutputPiece(0, OUTPUT.encode()[start:], len(OUTPUT), start) if self.name == "n2" else None
 
     async def _ask_history(self, question):

@@ -85,10 +85,10 @@ class Keeping(Stage):
 async def test_a_read_gets_its_piece_or_learns_that_there_is_no_output(tmp_path):
     stage = await Keeping(tmp_path).started()
     key = await stage.write()
-    stage.link.tell(wire.ReadOutput(1, *key, 10, 5), wire.ReadOutput(2, "other", 1))
+    stage.link.tell(wire.ReadOutput(1, *key, 0, 5, 10), wire.ReadOutput(2, "other", 1))
     await asyncio.sleep(0.1)
     pieces = [each for each in stage.link.sent if isinstance(each, wire.OutputPiece)]
-    assert pieces == [wire.OutputPiece(1, OUTPUT[10:15], len(OUTPUT)), wire.OutputPiece(2, b"", None)]
+    assert pieces == [wire.OutputPiece(1, OUTPUT[10:15], len(OUTPUT), 10), wire.OutputPiece(2, b"", None)]
     await stage.worker.stop()
 
 

@@ -58,7 +58,7 @@ def _body(message: Message, text: str, links: Container[str]) -> dict[str, Any]:
 def _block(text: str, **style: object) -> dict[str, Any]:
     """Return a block that shows a text as it is. A TextRun knows no Markdown, but would replace {{DATE(…)}}.
 
-    Renderers ignore `text`, `weight` and `wrap` on such a block. They are for workflows that read the cards of 0.3.0.
+    Renderers ignore `text`, `weight` and `wrap` on such a block. They are for workflows that read the cards.
     """
     plain = re.sub(r"(?<=\{\{)(?=DATE|TIME)", ZERO_WIDTH_SPACE, text)
     for_workflows = {"text": text, "weight": style.get("weight", "default"), "wrap": True}

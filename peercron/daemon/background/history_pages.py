@@ -32,7 +32,7 @@ ALWAYS_MS: Final = 1 << 60
 
 
 class CopyPage(msgspec.Struct):
-    """A page of runs, the oldest first; see `api.history.HistoryCopy`. Older releases omit the fields with defaults."""
+    """A page of runs, the oldest first; see `api.history.HistoryCopy`."""
 
     rows: list[HistoryRow]
     incidents: list[Incident]
@@ -142,7 +142,7 @@ class OtherHistories:
                 ) as response,
             ):
                 body = await response.read()
-            if response.status == 404:  # an older release, or a node without a history
+            if response.status == 404:  # a node without a history
                 return None
             if response.status != 200:
                 raise (NotReady if b'"not_ready"' in body else NotCopied)(f"HTTP status {response.status}")

@@ -11,7 +11,6 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
@@ -20,7 +19,7 @@ from peercron.core.model.members import Member, Role
 from peercron.core.model.runs import Attempt
 from peercron.core.queries.nodes.member_names_and_sessions import stays
 from peercron.core.queries.runs.run_finder import RunFinder
-from peercron.daemon.background.output_keepers import TRIED_MAX, CannotCheck, KeeperRequests, keepers
+from peercron.daemon.background.output_keepers import TRIED_MAX, KeeperRequests, keepers
 from peercron.execution.outputs.holdings import Holdings, Packed
 from peercron.execution.outputs.search import attempt_of
 from peercron.formats.api.runs import BATCH_COPIES_MAX, CHECKED_NAMES_MAX, OutputsChecked, OutputToKeep
@@ -30,9 +29,6 @@ from peercron.system.background_tasks import Tasks
 
 log = logging.getLogger(__name__)
 
-#: A member of release 0.5 cannot say which outputs it has. So after a restart, this node sends it the outputs that were
-#: written within this time before.
-RECENT_S: Final = 600.0
 #: A copy that fails is tried again after a pause. The pause grows with the time since the first try, up to this limit.
 RETRY_S_MAX: Final = 3_600.0
 #: If a copy has failed for this long, the link may be too slow for it. Then its short form is tried as well.
@@ -88,14 +84,11 @@ class OutputReplicator:
         self._held: dict[str, dict[str, Held]] = {}
         #: The outputs that may need work -> the monotonic times of their first and latest try, if one has failed.
         self._open: dict[str, tuple[float, float] | None] = {}
-        #: `_new`: the outputs that have appeared since this node started, or shortly before. `_unusable`: the outputs
-        #: whose local files are so damaged that nothing can be copied.
-        self._new: set[str] = set()
+        #: The outputs whose local files are so damaged that nothing can be copied.
         self._unusable: set[str] = set()
         #: The outputs that were found damaged here, until the other members are told.
         self._damaged: set[str] = set()
-        #: The members that cannot tell what they have, and the failures of each member in this round.
-        self._old_members: set[str] = set()
+        #: The failures of each member in this round.
         self._failures: Counter[str] = Counter()
         #: The members that have not taken a batch in this round.
         self._unbatched: set[str] = set()
@@ -123,7 +116,6 @@ class OutputReplicator:
     def note_copy(self, name: str, holder: str) -> None:
         """Note that this member has stored a copy. `holder` names a member that has the output too, or is empty."""
         self._unusable.discard(name)
-        self._new.add(name)
         self._open.setdefault(name, None)
         held = self._held.setdefault(name, {})
         held |= {each.info.id: Held.YES for each in self._node.state.members.values() if each.info.name == holder}
@@ -193,19 +185,13 @@ class OutputReplicator:
             self._compare_members()
             known = set(self._held)
             own, copies = await asyncio.to_thread(self._list)
-            if not self._has_listed:
-                since_ms = self._clock.wall_ms() - RECENT_S * 1_000
-                self._new |= await asyncio.to_thread(self._holdings.own.written_since, own, since_ms)
             for name in known - own - copies:
                 self._held.pop(name)
                 self._open.pop(name, None)
-                self._new.discard(name)
                 self._unusable.discard(name)
             for name in (own | copies) - self._held.keys():
                 is_fresh = self._has_listed and name in own  # no other member can have it yet
                 self._held[name], self._open[name] = dict.fromkeys(self._view.peers if is_fresh else (), Held.NO), None
-                if is_fresh:
-                    self._new.add(name)
             self._has_listed = True
 
     def _list(self) -> tuple[frozenset[str], frozenset[str]]:
@@ -225,7 +211,6 @@ class OutputReplicator:
             return
         same = {each for each, peer in before.peers.items() if each in peers and peers[each].session == peer.session}
         same |= peers.keys() - before.peers.keys()
-        self._old_members &= same
         if is_checked := now_s >= self._check_at_s:
             self._check_at_s = now_s + CHECK_EVERY_S
             self._unusable.clear()
@@ -278,12 +263,8 @@ class OutputReplicator:
     async def _ask(self, member: Member, names: list[str]) -> None:
         """Ask a member which of these outputs it has, and note its answers."""
         member_id = member.info.id
-        while names and member_id not in self._old_members and self._failures[member_id] < FAILURES_MAX:
-            try:
-                answer = await self._requests.check(member, names)
-            except CannotCheck:
-                self._old_members.add(member_id)
-                break
+        while names and self._failures[member_id] < FAILURES_MAX:
+            answer = await self._requests.check(member, names)
             if answer is None or not answer["checked"]:
                 self._failures[member_id] = FAILURES_MAX
                 break
@@ -292,23 +273,15 @@ class OutputReplicator:
                 held = self._held.get(name, {})
                 held[member_id] = found.get(name, Held.REMOVED if _has(held.get(member_id)) else Held.NO)
             names = names[answer["checked"] :]
-        for name in names if member_id in self._old_members else ():
-            # Without an answer, a member is taken to have the outputs of its own attempts, and what it was sent.
-            held, attempt = self._held.get(name, {}), self.attempt(name)
-            has_run = attempt is not None and attempt.member == member_id and not self._view.is_leaving
-            held[member_id] = Held.YES if has_run or _has(held.get(member_id)) else Held.NO
 
     async def _report_damage(self) -> None:
         damaged, self._damaged = sorted(self._damaged), set()
         for member in self._online() if damaged else ():
-            with suppress(CannotCheck):
-                await self._requests.check(member, (), damaged)
+            await self._requests.check(member, (), damaged)
 
     def _keepers(self, name: str) -> list[Member]:
         """Return the members on which a copy of this output is wanted, the best one first."""
         members = keepers(self._node.state, attempt_of(name)[1], self._view.own_id)
-        if not (self._view.is_leaving or name in self._new):
-            members = [each for each in members if each.info.id not in self._old_members]
         return [each for each in members if self._counts(each.info.id)]
 
     def _is_ready(self, name: str, member_id: str) -> bool:
@@ -324,7 +297,7 @@ class OutputReplicator:
                     wanted.setdefault(member_id, []).append(name)
         for member in self._online():
             left = wanted.get(member.info.id, [])
-            while len(left) > 1 and member.info.id not in self._old_members | self._unbatched:
+            while len(left) > 1 and member.info.id not in self._unbatched:
                 await self._copy_batch(member, left[:BATCH_COPIES_MAX])
                 left = left[BATCH_COPIES_MAX:]
 
@@ -387,12 +360,6 @@ class OutputReplicator:
 
     async def _send(self, member: Member, name: str, packed: Packed, *, tries_short: bool) -> bool:
         member_id = member.info.id
-        if not packed.extent.is_end_known:  # release 0.5 would put it in the place of a whole copy
-            try:
-                if await self._requests.check(member, ()) is None:
-                    return False
-            except CannotCheck:
-                return False
         for is_short in (False, True)[: 1 + tries_short]:
             if await self._requests.put(member, name, packed.data, is_short=is_short, written_ms=packed.written_ms):
                 self._failures[member_id] = 0

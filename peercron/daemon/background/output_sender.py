@@ -16,7 +16,7 @@ from peercron.clock import Clock
 from peercron.core.queries.runs.lookups import find_run
 from peercron.daemon.background.output_keepers import KeeperRequests
 from peercron.daemon.background.output_mailer import OutputMailer
-from peercron.daemon.background.output_replicator import CHECKSUM_S_MAX, RECENT_S, RETRY_S_MAX, OutputReplicator
+from peercron.daemon.background.output_replicator import CHECKSUM_S_MAX, RETRY_S_MAX, OutputReplicator
 from peercron.daemon.background.relay import Relay
 from peercron.execution.outputs.checksums import text_to_mail
 from peercron.execution.outputs.copies import NAME, archive_path, check_copy, store_copy
@@ -32,6 +32,8 @@ from peercron.system.net.tls.certificates import NodeCertificates
 
 log = logging.getLogger(__name__)
 
+#: After a restart, the outputs that were written within this time before may still need their mails.
+RECENT_S: Final = 600.0
 #: How often this node checks for new outputs.
 LOOK_EVERY_S: Final = 10.0
 

@@ -11,19 +11,18 @@ import io
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import aiohttp
 import msgspec
 
 from peercron.alerts.senders import NOT_CONNECTED, Delivery, Outbox
 from peercron.clock import Clock
-from peercron.core.model.members import Member, Role
+from peercron.core.model.members import Member
 from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.core.service_steps import advised
 from peercron.daemon.background.errands import Alert, Errand, Outcome, Result, encode_errand
 from peercron.daemon.background.outgoing_session import PEER_CONNECT_S, url_of
-from peercron.errors import PeercronError
 from peercron.formats.api import relays as api
 from peercron.formats.api.credentials import root_credential
 from peercron.formats.service_steps import received
@@ -37,15 +36,6 @@ log = logging.getLogger(__name__)
 ASK_S: Final = 2.0
 #: States of reachable members. Without a leader, the node itself is "up", and the others are "connected".
 REACHED: Final = frozenset({"up", "connected", "leader", "follower", "learner"})
-#: A leader passes its leadership to a voter of an older release at most once in this time.
-TRANSFER_EVERY_S: Final = 3_600.0
-
-
-class _Others(NamedTuple):
-    #: Those with --smtp first, and then by name.
-    relays: list[tuple[Member, api.Means]]
-    #: Their release cannot relay.
-    older: list[Member]
 
 
 class Relay:
@@ -55,9 +45,6 @@ class Relay:
         self, node: NodePort, clock: Clock, outbox: Outbox, certificates: NodeCertificates | None = None
     ) -> None:
         self._node, self._clock, self._outbox, self._certificates = node, clock, outbox, certificates
-        self._next_transfer_s = 0.0
-        #: The members of an older release, as of the last errand that needed others.
-        self._older: Sequence[Member] = ()
 
     async def deliver(self, delivery: Delivery) -> str:
         """Send the parts of a message that were not yet accepted. Returns and raises as `senders.deliver`."""
@@ -75,11 +62,11 @@ class Relay:
         # Many hosts have a sendmail that accepts every mail and delivers only local ones. So --smtp goes first.
         prefers_others = isinstance(errand, Alert) and errand.is_mail and not self._outbox.mail.server
         others = await self._others() if prefers_others else None
-        first = [member for member, means in others.relays if means["smtp"]] if others else []
+        first = [member for member, means in others or () if means["smtp"]]
         if outcome := await self._try_each(errand, [*first, None], failures):
             return outcome
-        others = others or await self._others()
-        rest = [member for member, means in others.relays if errand.suits(means) and member not in first]
+        others = await self._others() if others is None else others
+        rest = [member for member, means in others if errand.suits(means) and member not in first]
         return await self._try_each(errand, rest, failures) or _summary(failures)
 
     async def _try_each(
@@ -107,22 +94,9 @@ class Relay:
             return outcome
         return None
 
-    async def pass_leadership(self) -> None:
-        """Transfer the leadership to a voter of an older release, if there is one.
-
-        That voter may be able to send the alert, but its release cannot relay and sends only as the leader.
-        """
-        voters = [member.info.name for member in self._older if member.info.role is Role.VOTER]
-        if voters and self._clock.monotonic() >= self._next_transfer_s:
-            self._next_transfer_s = self._clock.monotonic() + TRANSFER_EVERY_S
-            to = voters[self._node.term % len(voters)]
-            log.info("leadership_passed", extra={"to": to, "reason": "no member of this release can send an alert"})
-            with suppress(PeercronError):
-                await self._node.transfer_leadership(to)
-
-    async def _others(self) -> _Others:
-        """Ask all reachable members for their means."""
-        node, found = self._node, _Others([], [])
+    async def _others(self) -> list[tuple[Member, api.Means]]:
+        """Ask all reachable members for their means. Those with --smtp come first, and then they are by name."""
+        node, found = self._node, list[tuple[Member, api.Means]]()
         reached = {row["name"] for row in node.status()["members"] if row["state"] in REACHED} - {node.name}
         members = [each for each in joined_members(node.state).values() if each.info.name in reached and each.info.http]
 
@@ -130,13 +104,10 @@ class Relay:
             with suppress(aiohttp.ClientError, OSError, ValueError, msgspec.MsgspecError):
                 status, body = await self._request(member, api.MEANS.method, None, ASK_S)
                 if status == 200:
-                    found.relays.append((member, msgspec.json.decode(body, type=api.Means)))
-                elif status == 404:
-                    found.older.append(member)
+                    found.append((member, msgspec.json.decode(body, type=api.Means)))
 
         await asyncio.gather(*map(ask, members))
-        found.relays.sort(key=lambda each: (not each[1]["smtp"], each[0].info.name))
-        self._older = sorted(found.older, key=lambda member: member.info.name)
+        found.sort(key=lambda each: (not each[1]["smtp"], each[0].info.name))
         return found
 
     async def _hand_over(self, member: Member, errand: Errand) -> Outcome:

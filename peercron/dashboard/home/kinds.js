@@ -19,7 +19,7 @@ export function pageOf(kind, subject) {
 }
 
 /**
- * Draw a sentence such as "infra/backup failed". A node of an older release sends no wording.
+ * Draw a sentence such as "infra/backup failed".
  * @param {string} kind @param {string} subject @param {Api.Wording} [wording]
  */
 export function sentence(kind, subject, wording, words = wording?.words) {

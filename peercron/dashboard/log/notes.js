@@ -68,7 +68,7 @@ export function gapNote(previous, { number, gap }) {
 /** Draw the note below the lines. @param {Log} log @param {number} lastVisible */
 export function bottomNote(log, lastVisible) {
   const { window, problem } = log.reader;
-  const { total = 0, full = false, ended = false } = window.output ?? {};
+  const { total = 0, ended = false } = window.output ?? {};
   const cause = problem?.message ?? window.outage;
   if (cause) {
     const text = `The rest of this log is out of reach: ${cause}`;
@@ -86,8 +86,7 @@ export function bottomNote(log, lastVisible) {
     return note("bottom", `Later lines may be missing: ${window.output.lost_end}`, { sign: icon("warn", "warn") });
   }
   if (window.hasEnd) return note("bottom", ["End of the output", log.outcome].filter(Boolean).join(" · "));
-  const text = full ? "The output has reached its limit. Its last part follows when the attempt ends" : "Following";
-  return note("bottom", ended ? "Loading" : text, { sign: icon("live", "live") });
+  return note("bottom", ended ? "Loading" : "Following", { sign: icon("live", "live") });
 }
 
 /** Say why a log has no lines. Returns null while that is unknown. @param {Log} log */

@@ -153,7 +153,7 @@ function editPool(pool) {
     ],
     verb: "Save",
     async submit({ name = pool?.name ?? "", size, rate }) {
-      // An untouched field is not sent: somebody may have changed it, and an older node would refuse a rate.
+      // An untouched field is not sent: somebody may have changed it.
       const change = rate.trim() === (pool?.rate ?? "") ? {} : { rate: rate.trim() || "none" };
       const body = change.rate && Number(size) === pool?.size ? change : { size: Number(size), ...change };
       const saved = await write(`/v1/pools/${part(name)}`, body, pool ? REPLACE : CREATE);

@@ -1,4 +1,4 @@
-"""Writes the short form of an output's files, and reads the files of release 0.4, which have that form."""
+"""Reads the files of an output, also those of release 0.4, which have the short form."""
 
 from __future__ import annotations
 
@@ -6,25 +6,15 @@ import os
 from pathlib import Path
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
-from peercron.execution.outputs.pieces import read_piece, read_pieces, size_of
+from peercron.execution.outputs.pieces import read_piece, size_of
 from peercron.execution.outputs.segments import TIMES_SUFFIX
 from peercron.formats.outputs.pieces import Piece
 from peercron.formats.outputs.short_form import (
-    END_BYTES_MAX,
     HEAD_BYTES_MAX,
     SHORT_BYTES_MAX,
     pieces_of_short_form,
-    shortened,
 )
 from peercron.system.host.file_status import is_file
-
-
-def short_form(path: str | os.PathLike[str], *, has_ended: bool = True) -> bytes:
-    """Return the short form. While the attempt runs, it has only the beginning, so it only grows. Raises OSError."""
-    first = read_piece(path, 0)
-    if not has_ended:
-        return first.data[:HEAD_BYTES_MAX]
-    return shortened([first, *read_pieces(path, max(first.end, size_of(path) - END_BYTES_MAX))])
 
 
 def read_any_piece(path: str | os.PathLike[str], offset: int, bytes_max: int = OUTPUT_SEGMENT_BYTES) -> Piece:

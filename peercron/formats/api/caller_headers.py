@@ -3,7 +3,6 @@
 from typing import Final
 
 #: Of a request with the value 1: `default` in the path stands for a namespace that the user has left out.
-#: A node of release 0.6.0 ignores it.
 IMPLIED_HEADER: Final = "Peercron-Implied-Namespace"
 #: Of a response: the caller's own namespace. Missing: it is `default`.
 OWN_HEADER: Final = "Peercron-Own-Namespace"

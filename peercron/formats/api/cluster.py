@@ -20,7 +20,7 @@ class Status(TypedDict):
     runs_as: the user that the answering node runs as; root can run jobs as any user
     job_users: the users that `peercron service install --job-users` names on its host; missing if it is not the service
     healthy: true if slots are being planned and all members are healthy; it says nothing about workers
-    planning: true if there is a leader and it plans slots; missing before release 0.5.0
+    planning: true if there is a leader and it plans slots
     leader: null if the node knows no leader
     level: feature level that all members support and use
     tzdata: version of the time zone database on the answering node

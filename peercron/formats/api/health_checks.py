@@ -54,7 +54,7 @@ class OneJobQuery(Query):
 LIST: Final = Endpoint[OneJobQuery, HealthList](
     "listHealth", "GET", "/v1/health", Scope.READ, Access.LIST, reads=Reads.BLOCKING, extra_errors=(404,)
 )
-#: This route is declared here to keep its OpenAPI tag from release 0.2.0: generated clients group methods by tag.
+#: This route is declared here to keep its OpenAPI tag: generated clients group methods by tag.
 LIST_SLICES: Final = Endpoint[OneJobQuery, Slices](
     "listSlices", "GET", "/v1/slices", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
 )

@@ -340,7 +340,7 @@ class FoundLine(TypedDict):
 
     scheduled_for: the slot of the run; empty: not known any more
     node: the node that ran the attempt; empty: not known any more
-    token: fencing token of the attempt; missing if a node of release 0.5 has found the line
+    token: fencing token of the attempt
     """
 
     job: str
@@ -459,7 +459,7 @@ class SearchQuery(Query):
     job: only jobs with this name; * stands for any text
     """
 
-    text: str = ""  # optional in the document of 0.3.0; the handler requires it
+    text: str = ""  # optional in the OpenAPI document; the handler requires it
     limit: Limit = 100
     since: Since = SINCE
     job: Annotated[str, Meta(examples=["etl-*"])] = "*"

@@ -312,7 +312,7 @@ class Backfilled(TypedDict):
     left_out: slots that do not run again, because they have succeeded with all later steps, or are still live
     runs: ids of the runs; empty for a dry run
     excluded: days of the range that the job's calendars leave out, if there are any
-    id: id of the backfill; missing: none was started, or the cluster still has nodes of release 0.4.0
+    id: id of the backfill; missing: none was started
     paused: true if the backfill waits, or would wait, until its job or the cluster is resumed
     same_day: slots that run although their day has had a success, if there are any
     partly_done: slots in which only later steps run, because the job itself has succeeded, if there are any

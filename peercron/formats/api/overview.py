@@ -60,7 +60,7 @@ class Counts(TypedDict):
 
     runs: live runs, with their shards
     waiting: runs that wait for a node, a pool, a lock or the end of a delay
-    queued: these, and the runs that wait for their turn or in a queue; missing before 0.5.0
+    queued: these, and the runs that wait for their turn or in a queue
     waiters: requests and runs that wait for a lock
     """
 
@@ -120,7 +120,7 @@ class Overview(TypedDict):
 
     at: wall clock of the node
     runs: live attempts, the oldest first
-    queued: runs that wait, the oldest first; missing before 0.5.0
+    queued: runs that wait, the oldest first
     coming: the jobs that run next, each with its next slot, the soonest first
     queues: the longest queues first
     locks: the locks with the most waiters first; their waiters are left out
@@ -430,7 +430,7 @@ UPCOMING_SLOTS: Final = Endpoint[UpcomingQuery, UpcomingSlots](
 
 
 def _with_open_events(schema: dict[str, Any]) -> None:
-    """Describe the events as release 0.3.0 does: as objects whose fields are text, whole numbers or null."""
+    """Describe the events as objects whose fields are text, whole numbers or null."""
     values = {"anyOf": [{"type": "string"}, {"type": "integer"}, {"type": "null"}]}
     schema["properties"]["events"]["items"] = {"type": "object", "additionalProperties": values}
 

@@ -48,8 +48,7 @@ class LogLines(TypedDict):
     total: number of the last line of the output so far
     bytes: size of the output so far, with its gap
     ended: true if the attempt is over; else the last line may grow, and more may follow
-    full: true if the output of a live attempt has reached its limit; its last part is added when the attempt ends;
-        this happens only if release 0.4 runs the attempt
+    full: always false
     error_line: if the attempt has failed or timed out, the number of the line that says why; else null
     missing: why only the end of the output is known, or nothing of it; the numbers then count the known lines; empty:
         the output is whole

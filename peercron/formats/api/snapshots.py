@@ -21,7 +21,7 @@ class Restored(TypedDict):
 
     index: index of the command that replaced the state
     generation: grows with each restore; indexes of different generations cannot be compared
-    tokens: the access tokens that are valid now; empty: requests need none; missing before release 0.6.0
+    tokens: the access tokens that are valid now; empty: requests need none
     notes: the tokens that were dropped, renamed or left out, the runs that wait for hosts of the old cluster, and why
         a success may be repeated, in sentences for people; missing if there are none
     """

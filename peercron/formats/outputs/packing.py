@@ -23,7 +23,7 @@ PIECES_MAX: Final = ATTEMPT_OUTPUT_BYTES // OUTPUT_SEGMENT_BYTES + 1
 TIMES_BYTES_MAX: Final = 4 << 20
 #: Compression can make bytes a little longer.
 PACKED_BYTES_MAX: Final = (PIECES_MAX * OUTPUT_SEGMENT_BYTES + TIMES_BYTES_MAX) * 101 // 100
-#: Release 0.4 takes no longer copy.
+#: The same for the short form.
 SHORT_PACKED_BYTES_MAX: Final = SHORT_BYTES_MAX + SHORT_BYTES_MAX // 100
 
 #: The index is compressed with zlib. For each piece it has the offset, the sizes of data and times, and the times.
@@ -82,8 +82,8 @@ def has_known_end(packed: bytes) -> bool:
     return _read_index(packed)[2]
 
 
-def for_release_0_4(packed: bytes) -> bytes:
-    """Return the same bytes if release 0.4 takes them, or else the short form of the output, compressed."""
+def short_copy(packed: bytes) -> bytes:
+    """Return a copy for a slow link: the compressed short form. A short copy without times stays as it is."""
     pieces = list(unpack(packed))
     is_short = sum(map(len, as_text(pieces))) <= SHORT_BYTES_MAX and len(packed) <= SHORT_PACKED_BYTES_MAX
     return packed if is_short and not _read_index(packed)[1] else gzip.compress(shortened(pieces), _LEVEL, mtime=0)

@@ -1,4 +1,4 @@
-"""The short form of an output: its beginning and its end in at most 1 MiB. Mails and release 0.4 take no more."""
+"""The short form of an output: its beginning and its end in at most 1 MiB. It is for mails and slow links."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def shortened(pieces: Iterable[Piece]) -> bytes:
 
 
 class ShortFormReader:
-    """Turns a short form back into pieces, from `offset` on. So a reader can change between sources of all releases.
+    """Turns a short form back into pieces, from `offset` on.
 
     Only the offsets in the head are true. The rest is therefore read as a whole, and held back until `finish`.
     """

@@ -323,10 +323,10 @@ class ReadOutput:
     number: int
     run_id: str
     token: int
-    #: The position in the short form, which is all that release 0.4 knows.
+    #: Unused. It stays because fields are sent by their order.
     offset: int = 0
     bytes_max: int = OUTPUT_PIECE_BYTES_MAX
-    #: If it is set, the worker sends the first kept bytes from this offset of the whole output on.
+    #: The worker sends the first kept bytes from this offset of the whole output on.
     true_offset: int | None = None
 
 

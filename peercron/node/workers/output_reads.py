@@ -6,7 +6,6 @@ import asyncio
 from typing import Final
 
 from peercron.formats.outputs.pieces import OFFSET_MAX
-from peercron.formats.outputs.short_form import SHORT_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece, ReadOutput
 from peercron.node.workers.connections import ServedWorker
 
@@ -21,24 +20,19 @@ class OutputReads:
         self._last_number = 0
         self._waiting: dict[tuple[ServedWorker, int], asyncio.Future[OutputPiece]] = {}
 
-    async def read(
-        self, worker: ServedWorker, run_id: str, token: int, offset: int, true_offset: int | None = None
-    ) -> OutputPiece | None:
-        """Return the answer to a `ReadOutput` with these offsets, or None if the worker gives no valid answer."""
+    async def read(self, worker: ServedWorker, run_id: str, token: int, offset: int) -> OutputPiece | None:
+        """Return the piece of an output from this offset on, or None if the worker gives no valid answer."""
         number = self._last_number = self._last_number + 1
-        offset = min(offset, SHORT_BYTES_MAX)
-        true_offset = None if true_offset is None else min(true_offset, OFFSET_MAX)
         try:
             async with asyncio.timeout(READ_S), worker.reading:
                 answer = self._waiting[worker, number] = asyncio.get_running_loop().create_future()
-                worker.send(ReadOutput(number, run_id, token, offset, OUTPUT_PIECE_BYTES_MAX, true_offset))
+                worker.send(ReadOutput(number, run_id, token, true_offset=min(offset, OFFSET_MAX)))
                 piece = await answer
         except TimeoutError:
             return None
         finally:
             self._waiting.pop((worker, number), None)
-        room = SHORT_BYTES_MAX - offset if piece.offset is None or true_offset is None else OUTPUT_PIECE_BYTES_MAX
-        return piece if len(piece.data) <= min(room, OUTPUT_PIECE_BYTES_MAX) else None
+        return piece if len(piece.data) <= OUTPUT_PIECE_BYTES_MAX else None
 
     def on_piece(self, worker: ServedWorker, piece: OutputPiece) -> None:
         answer = self._waiting.get((worker, piece.number))

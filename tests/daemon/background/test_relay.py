@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 
 import pytest
-from aiohttp import web
 
 from peercron.alerts import mail, senders
 from peercron.core.commands.alerts import RouteAlerts
@@ -193,20 +191,6 @@ async def test_a_member_pings_if_the_proxy_of_the_leader_is_down(cluster, watche
     await leader.put_job("backup", ping=f"{watcher.url}/u")
     await run_once(leader, WatcherPings(leader.node, leader.clock, leader.app[BACKGROUND].outbox.session))
     assert (watcher.got, leader.node.state.pings) == (["/u"], {})
-
-
-async def test_a_leader_without_the_means_lets_a_voter_of_an_older_release_lead(cluster):
-    leader, _ = await cluster({}, {})
-    runner = web.AppRunner(web.Application())  # it has no route for relays
-    await runner.setup()
-    await web.TCPSite(runner, "127.0.0.1", 0).start()
-    members = leader.node.state.members
-    members["id-n2"] = replace(
-        members["id-n2"], info=replace(members["id-n2"].info, http=f"127.0.0.1:{runner.addresses[0][1]}")
-    )
-    await alert(leader)
-    await runner.cleanup()
-    assert leader.node.transferred == ["n2"]
 
 
 async def test_the_doctor_names_a_member_that_lacks_the_secret_of_a_channel(site, tmp_path):

@@ -215,7 +215,7 @@ class FakeNode:
     async def serve_worker(self, connection, origin) -> None:
         connection.close()
 
-    async def read_worker_output(self, worker_id, run_id, token, offset, true_offset=None):
+    async def read_worker_output(self, worker_id, run_id, token, offset):
         return None
 
     def keep_worker_outputs(self, keeper):

@@ -27,9 +27,8 @@ from peercron.core.model.members import Role
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.queries.runs.lookups import find_run
 from peercron.daemon.background.output_keepers import keepers
-from peercron.daemon.background.output_replicator import RECENT_S
 from peercron.daemon.background.output_retention import OutputRetention
-from peercron.daemon.background.output_sender import LOOK_EVERY_S, OutputSender
+from peercron.daemon.background.output_sender import LOOK_EVERY_S, RECENT_S, OutputSender
 from peercron.daemon.http.interfaces import OUTPUT_COPIES
 from peercron.execution.outputs.output import text_tail
 from peercron.execution.process_attempts import file_stem

@@ -18,12 +18,11 @@ from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.members import Role
 from peercron.core.model.runs import AttemptState
 from peercron.daemon.background import output_keepers, output_sender
-from peercron.daemon.background.output_keepers import CannotCheck, KeeperRequests
-from peercron.daemon.background.output_replicator import BATCHED_BYTES_MAX, CHECK_EVERY_S, RECENT_S
+from peercron.daemon.background.output_keepers import KeeperRequests
+from peercron.daemon.background.output_replicator import BATCHED_BYTES_MAX, CHECK_EVERY_S
+from peercron.daemon.background.output_sender import RECENT_S
 from peercron.daemon.http.interfaces import BACKGROUND
 from peercron.daemon.http.outputs.search import remainder
-from peercron.daemon.http.outputs.stored import FORWARDED
-from peercron.daemon.http.routes.monitoring import log_search
 from peercron.execution.outputs.checksums import add_checksums
 from peercron.execution.outputs.output import Output
 from peercron.execution.outputs.retention import prune
@@ -163,22 +162,6 @@ async def test_what_one_member_has_removed_for_a_limit_is_not_copied_again(membe
             site.clock.advance(CHECK_EVERY_S)
         await members.settle()
         assert len(members.holders(path)) == 1
-
-
-async def test_a_member_of_release_0_5_gets_old_outputs_only_from_one_that_leaves(members, monkeypatch):
-    async def cannot_check(*_):
-        raise CannotCheck
-
-    monkeypatch.setattr(KeeperRequests, "check", cannot_check)
-    _, old = await members.run("n1")
-    await members.settle()
-    _, new = await members.run("n1")
-    _, unsure = await members.run("n1", is_reported=False)
-    await members.settle()
-    assert [len(members.holders(path)) for path in (old, new, unsure)] == [1, 2, 1]
-    await members.do(DrainMember("id-n1", drained=True))
-    await members.sender("n1").send_new()
-    assert len(members.holders(old)) == 2
 
 
 @pytest.mark.parametrize("reader", ["n1", "n2", "n3"])
@@ -356,19 +339,6 @@ async def test_equal_lines_of_different_attempts_are_all_found(members):
         lines = (await site.get(SEARCH)).json["lines"]
         assert len(lines) == 6
         assert sorted(line["token"] for line in lines) == [7, 7, 8, 8, 9, 9]
-
-
-async def test_only_one_member_gives_a_line_to_a_node_of_release_0_5(members):
-    keep_copies(members, {7: ["n1", "n2"], 8: ["n2", "n3"], 9: ["n1", "n2", "n3"], 10: ["n3"]})
-    answers = [(await site.ask("GET", SEARCH, headers={FORWARDED: "old"})).json for site in members.values()]
-    assert [len(answer["lines"]) for answer in answers] == [4, 2, 2]
-
-
-async def test_a_node_of_release_0_5_gets_a_line_whose_other_holder_does_not_answer_in_time(members, monkeypatch):
-    keep_copies(members, {7: ["n1", "n2"]})
-    monkeypatch.setattr(log_search, "COMPARISON_S", 0.0)
-    answer = (await members["n2"].ask("GET", SEARCH, headers={FORWARDED: "old"})).json
-    assert len(answer["lines"]) == 2
 
 
 async def test_only_names_of_outputs_are_checked(members):

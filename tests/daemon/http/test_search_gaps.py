@@ -7,7 +7,6 @@ from contextlib import closing
 import pytest
 
 from peercron.core.commands.members import ExpireSession
-from peercron.daemon.http.routes.monitoring import log_search
 from peercron.errors import Refused
 from peercron.execution.outputs import segments
 from peercron.execution.outputs.output import Output
@@ -52,14 +51,6 @@ async def live_output(members):
     return folder / f"{file_stem(run_id, await members['n1'].node.start_attempt(run_id))}.log"
 
 
-@pytest.fixture
-def others_are_older(monkeypatch):
-    async def without_coverage(*args, ask=log_search._ask):
-        return {key: value for key, value in (await ask(*args)).items() if key != "coverage"}
-
-    monkeypatch.setattr(log_search, "_ask", without_coverage)
-
-
 async def test_a_run_without_a_file_and_without_a_count_is_called_unknown(members):
     path = await older_run(members)
     change_history(members, "UPDATE runs SET outputs = NULL WHERE outputs")
@@ -67,16 +58,6 @@ async def test_a_run_without_a_file_and_without_a_count_is_called_unknown(member
     remove(path)
     assert "unknown" in await gaps(members)
     assert await gaps(members, NOW_MS + HOUR_MS) == await gaps(members, job="other") == ""
-
-
-async def test_an_output_that_an_older_member_lacks_is_named(members, others_are_older):
-    remove(await older_run(members))
-    assert await gaps(members)
-
-
-async def test_an_older_member_cannot_vouch_for_a_live_output(members, others_are_older):
-    await live_output(members)
-    assert "unknown" in await gaps(members)
 
 
 async def test_an_attempt_from_before_the_period_does_not_hide_a_later_one(members):

@@ -10,8 +10,7 @@ from peercron.execution.outputs import pieces
 from peercron.execution.outputs.output import read_end
 from peercron.execution.outputs.pieces import Piece, Times, as_text, read_piece, read_pieces, size_of
 from peercron.execution.outputs.segments import SegmentWriter, remove_segment
-from peercron.execution.outputs.short_form import short_form
-from peercron.formats.outputs.short_form import END_BYTES_MAX, HEAD_BYTES_MAX, SHORT_BYTES_MAX
+from peercron.formats.outputs.short_form import END_BYTES_MAX
 
 MIB = 1 << 20
 DATA = random.Random(1).randbytes(20 * MIB + 77)
@@ -68,13 +67,3 @@ def test_an_output_of_an_earlier_release_is_read_without_times(tmp_path):
     assert Times(Piece(0, b"old\n")).at(0) is None
     with pytest.raises(FileNotFoundError):
         read_piece(tmp_path / "2-a.log", MIB)
-
-
-@pytest.mark.parametrize("size", [5, MIB, MIB + 1, 20 * MIB])
-def test_the_short_form_fits_one_mib_and_only_grows(tmp_path, size):
-    path = written(tmp_path, size)
-    note = f"\n... {size - HEAD_BYTES_MAX - END_BYTES_MAX} bytes dropped ...\n".encode()
-    cut = DATA[:HEAD_BYTES_MAX] + note + DATA[size - END_BYTES_MAX : size]
-    assert short_form(path) == (DATA[:size] if size <= MIB else cut)
-    assert len(short_form(path)) <= SHORT_BYTES_MAX
-    assert short_form(path).startswith(short_form(path, has_ended=False))

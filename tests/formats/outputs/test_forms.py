@@ -6,7 +6,7 @@ import random
 import pytest
 
 from peercron.formats.outputs.frames import END_FRAME, FrameReader, Note, frame_of
-from peercron.formats.outputs.packing import for_release_0_4, pack, unpack
+from peercron.formats.outputs.packing import pack, short_copy, unpack
 from peercron.formats.outputs.pieces import TIME_BITS, TIME_RECORD, Piece, Times, as_text
 from peercron.formats.outputs.short_form import END_BYTES_MAX, HEAD_BYTES_MAX, pieces_of_short_form, shortened
 
@@ -28,7 +28,7 @@ def test_a_packed_copy_is_plain_gzip_and_keeps_offsets_and_times():
     (rest,) = unpack(packed, 9 * MIB + 7)
     assert (rest.offset, rest.data) == (9 * MIB + 7, DATA[7:100_000])
     assert Times(rest).at(rest.offset) == Times(pieces[1]).at(rest.offset)
-    assert gzip.decompress(for_release_0_4(packed)) == shortened(pieces)
+    assert gzip.decompress(short_copy(packed)) == shortened(pieces)
     for damaged in (packed[:-1], packed + gzip.compress(b"more"), packed[:70_000]):
         with pytest.raises(ValueError, match="must"):
             list(unpack(damaged))

@@ -11,7 +11,6 @@ from peercron.core.model.health_results import HealthReport
 from peercron.core.queries.runs import run_finder
 from peercron.core.queries.runs.lookups import find_run
 from peercron.formats.outputs.packing import PACKED_BYTES_MAX
-from peercron.formats.outputs.short_form import SHORT_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Checks, OutputPiece, UploadOutput
 from peercron.node.workers.connections import ServedWorker
 from peercron.node.workers.output_reads import OutputReads
@@ -108,7 +107,6 @@ async def test_a_read_ignores_silence_other_workers_and_too_many_bytes():
     assert await read(worker, b"text") == b"text"
     assert await read(served("v.1"), b"text") is None
     assert await read(worker, b"x" * (OUTPUT_PIECE_BYTES_MAX + 1)) is None
-    assert await read(worker, b"x", SHORT_BYTES_MAX) is None
 
 
 def test_checks_go_to_the_workers_of_the_job_with_the_results_that_the_state_has(voters):

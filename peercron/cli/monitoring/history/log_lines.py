@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from itertools import count, repeat
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,7 +14,6 @@ from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
 from peercron.cli.options import Options
 from peercron.cli.output import print_data_line, print_line
 from peercron.cli.route_paths import run_path
-from peercron.errors import PeercronError
 
 if TYPE_CHECKING:
     from peercron.formats.api.run_logs import LogLines, LogMatches, LostLines
@@ -105,10 +103,7 @@ def print_matches(
 
 def _read(options: Options, path: str, **query: Any) -> Any:
     page = options.get(path, gaps=1, **query)
-    if page["missing"]:
-        with suppress(PeercronError):  # a node of release 0.5 refuses this parameter
-            return options.get(path, gaps=1, lost=1, **query)
-    return page
+    return options.get(path, gaps=1, lost=1, **query) if page["missing"] else page
 
 
 def _lost_among(page: LogLines | LogMatches, numbers: range) -> dict[int, LostLines]:

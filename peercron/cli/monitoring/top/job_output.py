@@ -45,7 +45,6 @@ def last_lines(connection: Connection, run_id: str) -> list[str]:
         texts = page["lines"]
         if not lines and (cause := page.get("lost_end")):
             texts.append(f"... later output may be missing: {cause} ...")
-        # A node of release 0.4 has the note of a gap among its lines.
         if (gap := page.get("gap")) and page["first"] < gap["line"] <= max(page["numbers"][-1], first if lines else 0):
             texts.insert(bisect_left(page["numbers"], gap["line"]), f"... {gap['bytes']} bytes dropped ...")
         lines, first, attempt, style = texts + lines, page["first"], page["attempt"], page["style"]

@@ -6,7 +6,6 @@ from typing import Final, NamedTuple
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.formats.outputs.pieces import TIME_RECORD, Piece
-from peercron.formats.outputs.short_form import HEAD_BYTES_MAX
 
 #: The index holds the bytes of this many of the newest segments. A follower and the error line need no others.
 HELD_SEGMENTS: Final = 2
@@ -46,11 +45,6 @@ class LineIndex:
     @property
     def size(self) -> int:
         return self.segments[-1].end if self.segments else 0
-
-    @property
-    def is_frozen(self) -> bool:
-        """True: release 0.4 has written the output, and has stopped at its limit for a live attempt."""
-        return self.size == HEAD_BYTES_MAX and not any(piece.times for piece in self.held.values())
 
     def add(self, piece: Piece) -> None:
         """Add the next kept bytes."""

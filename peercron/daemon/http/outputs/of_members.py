@@ -1,4 +1,4 @@
-"""Reads the output of an attempt from other members: in frames, or from release 0.4 in the short form."""
+"""Reads the output of an attempt from other members."""
 
 from __future__ import annotations
 
@@ -21,8 +21,6 @@ from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE, MAY_BE_LO
 from peercron.formats.outputs.frames import MEDIA_TYPE, FrameReader, Note
 from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.pieces import Piece
-from peercron.formats.outputs.short_form import ShortFormReader
-from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX
 from peercron.node.workers.output_reads import READ_S
 from peercron.system.net.tls.handshake_errors import tls_errors, tls_failure
 
@@ -45,7 +43,6 @@ class Answer(NamedTuple):
     member: Member
     #: The pieces raise OSError or aiohttp.ClientError if the member fails on the way.
     pieces: AsyncIterator[Piece] | Absent
-    is_framed: bool = False
     #: Without pieces: whether the member had a part of the output, and has lost it.
     loss: Loss = Loss.NONE
     #: As in `OutputPiece`.
@@ -73,29 +70,28 @@ class Members:
         consistency = "stale" if is_repeated else request.query.get("consistency", "linearizable")
         #: The members that `ask_all` has found to have lost the output.
         self.losses: list[Answer] = []
-        self._query = {"attempt": str(attempt), "consistency": consistency}
+        self._query = {"attempt": str(attempt), "consistency": consistency, "offset": str(offset)}
 
     async def ask(self, member: Member, *, takes_copy: bool = True) -> Answer:
         """Ask one member. Raises NoAnswer."""
-        response = await self._get(member, self._offset, takes_copy=takes_copy)
+        response = await self._get(member, takes_copy=takes_copy)
         if (source := response.headers.get(LOG_SOURCE)) in (Absent.SOURCE.value, Absent.FILE.value):
             loss = await self._loss_in(response)
             return Answer(member, Absent(source), loss=loss, may_be_lost=MAY_BE_LOST in response.headers)
-        if response.content_type == MEDIA_TYPE:
-            return Answer(member, self._framed(response), is_framed=True, may_be_lost=MAY_BE_LOST in response.headers)
-        return Answer(member, self._of_short_form(member, response))
+        return Answer(member, self._framed(response), may_be_lost=MAY_BE_LOST in response.headers)
 
     async def ask_all(self, members: Iterable[Member], *, takes_copy: bool) -> Answer | None:
-        """Ask members at the same time, and return the best answer: frames, the short form, or a missing file."""
+        """Ask members at the same time, and return the best answer: frames, or else a missing file."""
         asked = [asyncio.ensure_future(self.ask(member, takes_copy=takes_copy)) for member in members]
         best = None
         try:
             for waiting in asyncio.as_completed(asked):
                 with suppress(NoAnswer):
-                    if (answer := await waiting).is_framed or (answer.pieces is Absent.FILE and not takes_copy):
+                    answer = await waiting
+                    if not isinstance(answer.pieces, Absent) or (answer.pieces is Absent.FILE and not takes_copy):
                         return answer
                     self.losses += [answer] if answer.loss else []
-                    if answer.pieces is not Absent.SOURCE and (best is None or best.pieces is Absent.FILE):
+                    if answer.pieces is Absent.FILE:
                         best = answer
         finally:
             for task in asked:
@@ -103,7 +99,7 @@ class Members:
             await asyncio.gather(*asked, return_exceptions=True)
         return best
 
-    async def _get(self, member: Member, offset: int, *, takes_copy: bool = True) -> aiohttp.ClientResponse:
+    async def _get(self, member: Member, *, takes_copy: bool) -> aiohttp.ClientResponse:
         request, node = self._request, node_of(self._request)
         url = url_of(node, member, f"/v1/runs/{quote(self._run_id, safe='')}/log")
         headers = {FORWARDED: node.name, "Accept": MEDIA_TYPE, **forwarded_credentials(request)}
@@ -113,8 +109,7 @@ class Members:
         try:
             with tls_errors():
                 async with asyncio.timeout(PEER_ANSWER_S if member.open else LOST_ANSWER_S):
-                    query = self._query | {"offset": str(offset)}
-                    response = await request.app[PEERS].get(url, params=query, headers=headers, ssl=tls)
+                    response = await request.app[PEERS].get(url, params=self._query, headers=headers, ssl=tls)
         except ssl.SSLError as error:
             reason = tls_failure(error)
             log.warning("peer_refused", extra={"origin": member.info.http, "reason": reason})
@@ -151,25 +146,6 @@ class Members:
             raise ConnectionAbortedError(f"a member has sent an invalid output: {error}") from None
         if not reader.has_ended:
             raise ConnectionAbortedError("the output broke off")
-
-    async def _of_short_form(self, member: Member, response: aiohttp.ClientResponse) -> AsyncIterator[Piece]:
-        """Read from a member of release 0.4. It sends the output of a worker in parts, of which the last is short."""
-        reader, asked_at = ShortFormReader(self._offset), self._offset
-        try:
-            while True:
-                if asked_at != reader.position:
-                    response = await self._get(member, asked_at := reader.position)
-                    if response.headers.get(LOG_SOURCE, "file") != "file" or response.content_type == MEDIA_TYPE:
-                        raise NoAnswer("has stopped sending the short form")
-                while chunk := await _next_chunk(response):
-                    for piece in reader.feed(chunk):
-                        yield piece
-                if reader.position - asked_at != OUTPUT_PIECE_BYTES_MAX:
-                    break
-        except (NoAnswer, ValueError) as error:
-            raise ConnectionAbortedError(f"node {member.info.name}: {error}") from None
-        for piece in reader.finish():
-            yield piece
 
 
 async def _next_chunk(response: aiohttp.ClientResponse) -> bytes:

@@ -12,7 +12,6 @@ from peercron.core.names import is_valid_worker_id
 from peercron.daemon.http.outputs.stored import Absent
 from peercron.formats.outputs.losses import Incomplete, unknown_end
 from peercron.formats.outputs.pieces import Piece, check_piece
-from peercron.formats.outputs.short_form import ShortFormReader
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece
 from peercron.node.port import NodePort
 
@@ -39,7 +38,7 @@ class WorkerOutput:
 
     async def open(self, offset: int) -> AsyncIterator[Piece] | Absent:
         """Return the pieces from `offset` to the present end. They raise OSError if the worker fails on the way."""
-        first = await self._node.read_worker_output(*self._key, ShortFormReader(offset).position, offset)
+        first = await self._node.read_worker_output(*self._key, offset)
         self.may_be_lost = first is not None and first.may_be_lost
         if first is None or first.size is None:
             return Absent.SOURCE if first is None else Absent.FILE
@@ -47,7 +46,7 @@ class WorkerOutput:
 
     async def _checked(self, offset: int, first: OutputPiece) -> AsyncIterator[Piece]:
         try:
-            async for piece in (self._of_short_form if first.offset is None else self._pieces)(offset, first):
+            async for piece in self._pieces(offset, first):
                 yield piece
         except ValueError as error:
             raise ConnectionAbortedError(f"the worker has sent an invalid output: {error}") from None
@@ -65,23 +64,11 @@ class WorkerOutput:
             yield piece
             if (offset := piece.end) >= size:
                 return
-            answer = await self._next(0, offset)
+            answer = await self._next(offset)
         raise ValueError(f"must have at most {PIECES_MAX} pieces")
 
-    async def _of_short_form(self, offset: int, answer: OutputPiece) -> AsyncIterator[Piece]:
-        """Read from a worker of release 0.4. Only its last answer is short."""
-        reader = ShortFormReader(offset)
-        while True:
-            for piece in reader.feed(answer.data):
-                yield piece
-            if len(answer.data) < OUTPUT_PIECE_BYTES_MAX:
-                break
-            answer = await self._next(reader.position, None)
-        for piece in reader.finish():
-            yield piece
-
-    async def _next(self, offset: int, true_offset: int | None) -> OutputPiece:
-        answer = await self._node.read_worker_output(*self._key, offset, true_offset)
+    async def _next(self, offset: int) -> OutputPiece:
+        answer = await self._node.read_worker_output(*self._key, offset)
         if answer is None:
             raise ConnectionAbortedError("the worker has stopped answering")
         if answer.size is None:

@@ -34,7 +34,7 @@ class OlderRuns:
         members, workers = self._state.members.values(), self._state.workers.values()
         self._members = {each.info.name for each in members if each.open and each.info.role is not Role.WITNESS}
         self._online = self._members | {each.info.name for each in workers if each.open}
-        #: These run release 0.5, which does not list the files that it has searched, or have not answered.
+        #: These members have not answered.
         self._unlisted = self._members - coverages.keys()
 
     def lack_of(self, row: HistoryRow, files: int) -> Lack | None:

@@ -33,7 +33,6 @@ async def read_lines(request: web.Request, query: api.LinesQuery) -> api.LogLine
 
 async def _lines(wanted: Wanted, query: api.LinesQuery, output: KeptOutput) -> api.LogLines:
     lines = NumberedLines(output.index, output.load, counts_dropped=query.gaps)
-    is_full = not output.has_ended and output.index.is_frozen
     error_line = await lines.error_line() if _has_failed(wanted) and not output.index.damaged_end else None
     line = min(query.line, lines.total + 1) or error_line or max(lines.total, 1)
     page = await lines.page(line, before=query.before, limit=query.limit, has_ended=output.has_ended)
@@ -48,7 +47,7 @@ async def _lines(wanted: Wanted, query: api.LinesQuery, output: KeptOutput) -> a
         "total": lines.total,
         "bytes": lines.size,
         "ended": output.has_ended,
-        "full": is_full,
+        "full": False,
         "error_line": error_line,
         "missing": output.missing,
     }

@@ -8,7 +8,6 @@ import aiohttp
 from aiohttp import web
 
 from peercron.daemon.http.endpoints import serves_response
-from peercron.daemon.http.outputs.for_old_nodes import open_short_form
 from peercron.daemon.http.outputs.sources import Opened, find_attempt, open_output
 from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE, MAY_BE_LOST
 from peercron.formats.api.runs import READ_LOG, LogQuery
@@ -27,11 +26,8 @@ async def run_log(request: web.Request, query: LogQuery) -> web.StreamResponse:
     offset and the times of each piece, so that a client can go on at any node.
     """
     wanted = await find_attempt(request, query.attempt, wait=query.follow)
-    is_framed = MEDIA_TYPE in request.headers.get("Accept", "")
-    if FORWARDED in request.headers and not is_framed:
-        return await _send(request, _TEXT, *await open_short_form(request, wanted, query.offset, follow=query.follow))
     async with open_output(request, wanted, query.offset, follow=query.follow) as opened:
-        if is_framed:
+        if MEDIA_TYPE in request.headers.get("Accept", ""):
             return await _send(request, MEDIA_TYPE, opened.source, _frames(opened), may_be_lost=opened.may_be_lost)
         return await _send(request, _TEXT, opened.source, _text(opened, query.offset))
 

@@ -16,7 +16,7 @@ from peercron.daemon.http.auth import forwarded_credentials
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import start_ms
-from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, PEERS, node_of
+from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, PEERS, node_of
 from peercron.daemon.http.outputs.found_lines import without_duplicates
 from peercron.daemon.http.outputs.search.files import Coverage, Sought, live_attempts, search_files
 from peercron.daemon.http.outputs.search.remainder import Remainder
@@ -29,14 +29,12 @@ from peercron.node.port import NodePort
 
 #: How long another node may take to search its outputs.
 NODE_S: Final = 10.0
-#: For a node of release 0.5, a member compares its lines with those of the others until this long after the request.
-COMPARISON_S: Final = 0.8 * NODE_S
-#: Header of a forwarded search: its sender drops duplicates itself. Release 0.5 does not.
+#: Header of a forwarded search: without it, a member of 0.7.0 sends no `coverage`, and drops lines.
 DROPS_DUPLICATES: Final = "Peercron-Drops-Duplicates"
 
 
 class _Answer(api.FoundLines):
-    """The answer to a forwarded search. Release 0.5 sends no `coverage`."""
+    """The answer to a search. Only a forwarded one gets `coverage`."""
 
     coverage: NotRequired[Coverage]
 
@@ -54,7 +52,6 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     except ValueError as error:
         raise BadRequest("query.text", str(error)) from None
     limit, since_ms = query.limit, start_ms(request, query.since)
-    began_s = request.app[CLOCK].monotonic()
     node, state = node_of(request), await fresh_state(request)
     former_keys = await former_job_keys(node)
     sought = Sought(query.text, since_ms, query.job, limit + 1, state, former_keys, visible_namespaces(request))
@@ -64,9 +61,6 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     damaged: list[str] = []
     own, coverage = await asyncio.to_thread(search_files, node, sought, live_attempts(node), damaged.append)
     more = len(own) > limit
-    if FORWARDED in request.headers and DROPS_DUPLICATES not in request.headers:
-        left_s = began_s + COMPARISON_S - request.app[CLOCK].monotonic()
-        own = await _share_of(request, _others(node, state), own, left_s)
     answers, unsearched = [own], [node.name] if damaged else []
     for name in damaged:
         request.app[BACKGROUND].output_sender.replicator.note_damage(name)
@@ -78,7 +72,7 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
             answers.append(answer["lines"])
             unsearched += answer["unsearched"]
             more = more or answer["more"]
-            coverages |= {member.info.name: answer["coverage"]} if "coverage" in answer else {}
+            coverages[member.info.name] = answer["coverage"]
     gaps: list[api.SearchGap] = []
     if remainder is not None and not more:
         further, gaps = await remainder.search(coverages)
@@ -91,29 +85,9 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     if not lines:  # a client that does not know `gaps` must not take this for "not found"
         unsearched = list(dict.fromkeys([*unsearched, *(gap["node"] or node.name for gap in gaps)]))
     found = _Answer(lines=lines[:limit], unsearched=unsearched, more=more or len(lines) > limit, gaps=gaps)
-    if DROPS_DUPLICATES in request.headers:
+    if FORWARDED in request.headers:
         found["coverage"] = coverage
     return found
-
-
-async def _share_of(
-    request: web.Request, others: list[Member], own: list[api.FoundLine], left_s: float
-) -> list[api.FoundLine]:
-    """Return the lines that this node should send to a node of release 0.5, which does not drop duplicates itself.
-
-    A member of that release gives all that it has. Among the others, the first by name gives a line. If a member does
-    not answer within `left_s`, a line may come twice, but none is lost.
-    """
-    node = node_of(request)
-    if all(line["node"] == node.name for line in own):  # none is from a copy
-        return own
-    answers = await asyncio.gather(*(_ask(request, node, member, left_s) for member in others))
-    earlier = [
-        [line for line in answer["lines"] if "token" not in line or member.info.name < node.name]
-        for member, answer in zip(others, answers, strict=True)
-        if answer is not None
-    ]
-    return without_duplicates([*earlier, own])[-1]
 
 
 def _others(node: NodePort, state: ClusterState) -> list[Member]:

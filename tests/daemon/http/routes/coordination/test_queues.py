@@ -372,9 +372,7 @@ async def test_an_empty_list_of_items_settles_none(site: Site, action: str) -> N
     body = {"token": (await receive(site, max=2))["token"], "items": []}
     assert (await site.ask("POST", f"{MAIL}:{action}", body)).json["left"] == 2
     assert (await site.get(MAIL)).json["in_flight"] == 2
-    as_release_0_5 = await site.ask("POST", f"{MAIL}:{action}", body, skip_auto_headers=["User-Agent"])
-    assert as_release_0_5.json["left"] == 0
-    assert (await site.ask("POST", f"{MAIL}:{action}", body)).json["code"] == "stale_token"
+    assert (await site.ask("POST", f"{MAIL}:{action}", body, skip_auto_headers=["User-Agent"])).json["left"] == 2
 
 
 async def test_an_empty_list_of_items_settles_none_in_a_batch(site: Site) -> None:
