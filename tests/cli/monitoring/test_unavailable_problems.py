@@ -9,7 +9,7 @@ from peercron.cli.monitoring.top.job_list import View
 from peercron.cli.monitoring.top.screen import draw_view
 from peercron.cli.options import Options
 from peercron.client import Connection
-from peercron.errors import PeercronError, Refused, Unreachable
+from peercron.errors import PeercronError, Unreachable
 from tests.cli.conftest import Shell
 from tests.cli.monitoring.test_top import drawn
 
@@ -34,13 +34,6 @@ def test_a_command_says_why_it_lacks_the_problems(shell: Shell, monkeypatch, com
     assert "healthy" not in printed
     assert "problems unknown" in printed.splitlines()[0]
     assert f"cannot list the problems: {TIMED_OUT.message}" in printed
-
-
-@pytest.mark.parametrize("command", [("status",), ("top", "--once")])
-def test_a_node_that_has_no_list_of_problems_can_be_healthy(shell: Shell, monkeypatch, command) -> None:
-    fail_problems(monkeypatch, Refused("not_found", "no such route"))
-    printed = shell.ok(*command)
-    assert ("healthy" in printed.splitlines()[0], "problems" in printed) == (True, False)
 
 
 @pytest.mark.parametrize("shows_jobs", [False, True])

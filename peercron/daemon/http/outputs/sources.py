@@ -444,7 +444,7 @@ class _Search:
             return Missing("the node that ran the attempt is no longer a member", elsewhere=True)
         who, self._source = f"node {member.info.name}, which ran the attempt,", None
         try:
-            _, pieces, _, loss, _ = await members.ask(member)
+            _, pieces, loss, _ = await members.ask(member)
         except NoAnswer as error:
             return Missing(f"{who} {error}", elsewhere=True)
         self._source, reading.where = member, f"on node {member.info.name}"
