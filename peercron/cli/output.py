@@ -389,16 +389,14 @@ def relative_time(distance_ms: int) -> str:
 
 
 def short_duration(duration_ms: int) -> str:
-    """Format a duration with its two largest units.
+    """Format a duration with its two largest units, or in ms if it is below a second.
 
     >>> short_duration(3_725_000)
     '1h 2m'
     """
-    seconds = duration_ms // 1_000
-    for unit, size, finer, finer_size in (("d", 86_400, "h", 3_600), ("h", 3_600, "m", 60), ("m", 60, "s", 1)):
-        if seconds >= size:
-            return f"{seconds // size}{unit} {seconds % size // finer_size}{finer}"
-    return f"{seconds}s" if seconds else f"{duration_ms}ms"
+    from peercron.units import span
+
+    return span(duration_ms) if duration_ms >= 1_000 else f"{duration_ms}ms"
 
 
 def to_yaml(value: Any, indent: str = "") -> str:

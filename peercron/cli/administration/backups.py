@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from peercron.cli.options import Options
 from peercron.cli.output import Column, format_instant, print_data_line, print_line, print_rows
-from peercron.cli.progress import format_size, with_progress
+from peercron.cli.progress import format_size, progress_line
 from peercron.client.backup_files import FOLDER, backup_view, is_backup_name, newest_first, read_folder
 from peercron.errors import PeercronError, Refused, Unreachable
 from peercron.system.text.control_characters import printable
@@ -119,8 +119,8 @@ def local_copy(options: Options, file: Path) -> Iterator[Path]:
             pieces = options.connection().stream(
                 f"{PATH}/{name}", params={"node": row["nodes"][0]}, silence_s=SILENCE_S
             )
-            with copy.open("wb") as written:
-                written.writelines(with_progress(pieces, "fetching", row["size"]))
+            with copy.open("wb") as written, progress_line("fetching", row["size"]) as counting:
+                written.writelines(counting(pieces))
         except OSError as error:
             raise PeercronError(f"cannot copy {name} to this host: {error.strerror}; set TMPDIR") from None
         yield copy

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,7 +16,7 @@ from peercron.cli.administration.restore_preview import print_after_result, prin
 from peercron.cli.errors import Conflict
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
 from peercron.cli.output import print_line, print_record
-from peercron.cli.progress import format_size, with_progress
+from peercron.cli.progress import format_size, progress_line
 from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.errors import OutcomeUnknown, PeercronError, Refused
 from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader
@@ -72,7 +73,8 @@ def save(file: Path, force: bool) -> None:
     try:
         with atomic_file(file, durable=True, shared_folder=True) as written:
             pieces = options.connection().stream(PATH, params=options.read_params, silence_s=SILENCE_S)
-            written.writelines(with_progress(pieces, "saving"))
+            with progress_line("saving") as counting:
+                written.writelines(counting(pieces))
             written.flush()
             header = _verify(Path(written.name))
     except OSError as error:
@@ -130,20 +132,23 @@ def restore(file: Path, force: bool, paused: bool, dry_run: bool, yes: bool) -> 
             print_after_result(options, preview, paused=paused)
 
 
-def _body(file: Path, verb: str) -> Upload:
+@contextmanager
+def _body(file: Path, verb: str) -> Iterator[Upload]:
     from peercron.client.blocking_connection import Upload
 
     size = file.stat().st_size
-    return Upload(lambda: with_progress(_pieces(file), verb, size), size)
+    with progress_line(verb, size) as counting:
+        yield Upload(lambda: counting(_pieces(file)), size)
 
 
 def _preview(options: Options, file: Path, *, paused: bool, is_needed: bool) -> RestorePreview | None:
     """Ask for the effects of the restore. Returns None if the node cannot tell them, unless they are needed."""
     params = {"paused": 1} if paused else {}
     try:
-        answer = options.connection().upload(
-            f"{PATH}:preview", _body(file, "checking"), params=params, answer_s=RESTORE_S, again=True, method="POST"
-        )
+        with _body(file, "checking") as body:
+            answer = options.connection().upload(
+                f"{PATH}:preview", body, params=params, answer_s=RESTORE_S, again=True, method="POST"
+            )
     except (Refused, OutcomeUnknown) as error:
         if is_needed or (isinstance(error, Refused) and error.code != "internal"):
             raise
@@ -160,9 +165,8 @@ def _restore(
     params = {name: 1 for name, is_set in (("force", force), ("paused", paused)) if is_set}
     try:
         # Without --force a repeated restore does no harm, because a cluster that has data refuses it.
-        answer = options.connection().upload(
-            PATH, _body(file, "sending"), params=params, answer_s=RESTORE_S, again=not force
-        )
+        with _body(file, "sending") as body:
+            answer = options.connection().upload(PATH, body, params=params, answer_s=RESTORE_S, again=not force)
     except Refused as error:
         if error.code != "conflict" or force:
             raise

@@ -14,7 +14,7 @@ from peercron.cli.jobs.older_nodes import upgrade_advice
 from peercron.cli.jobs.scripts import print_script_diff
 from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import print_line, print_message, print_record, print_rows, short_name
-from peercron.cli.progress import while_waiting
+from peercron.cli.progress import progress_line
 from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.system.redaction.credentials import without_passwords
 from peercron.system.text.time_zones import Zone, named_zone
@@ -112,7 +112,7 @@ def _send(options: Options, action: str, document: dict[str, Any], *, prune: boo
     jobs = document.get("jobs")
     count = len(jobs) if isinstance(jobs, list | dict) else 0
     params = ({"prune": 1} if prune else {}) | ({"take_over": 1} if take_over else {})
-    with while_waiting(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
+    with progress_line(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
         connection, answer_s = options.connection(), count / JOBS_PER_SECOND
         answer_s += scripts_bytes(document) / SCRIPT_BYTES_PER_SECOND
         path = f"/v1/{action}"

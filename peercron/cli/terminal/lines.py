@@ -1,4 +1,8 @@
-"""Measures, cuts and wraps text. All widths are in cells of a terminal: a wide character takes two."""
+"""Measures, cuts and wraps text. All widths are in cells of a terminal: a wide character takes two.
+
+The wrapping of rich would worsen messages: it breaks an advised command without a backslash, so that a shell runs
+its first half.
+"""
 
 from __future__ import annotations
 
@@ -75,8 +79,12 @@ def wrap(line: str, width: int, indent: int | None = None) -> list[str]:
         indent = label.end() if label and label.end() <= LABEL_WIDTH_MAX else len(line) - len(line.lstrip(" ")) + 2
     indent = min(indent, width // 2)
     if commented := _COMMENTED.search(line):
-        comment = _comment_lines(line[commented.end() :], width, indent)
-        return [*wrap(line[: commented.end(1)], width, indent), *comment]
+        import textwrap
+
+        comment = textwrap.wrap(
+            line[commented.end() :], max(1, width - indent - 2), break_on_hyphens=False, break_long_words=False
+        )
+        return [*wrap(line[: commented.end(1)], width, indent), *(f"{' ' * indent}# {each}" for each in comment)]
     lines = [""]
     for blanks, piece, continues, is_continued in _pieces(line, width, indent):
         room = width - len(_CONTINUED) * is_continued
@@ -87,16 +95,6 @@ def wrap(line: str, width: int, indent: int | None = None) -> list[str]:
         else:
             lines[-1] += _CONTINUED * continues
             lines.append(" " * min(indent, room - width_of(piece)) + piece)
-    return lines
-
-
-def _comment_lines(comment: str, width: int, indent: int) -> list[str]:
-    lines: list[str] = []
-    for word in comment.split():
-        if lines and width_of(f"{lines[-1]} {word}") <= width:
-            lines[-1] += f" {word}"
-        else:
-            lines.append(f"{' ' * indent}# {word}")
     return lines
 
 

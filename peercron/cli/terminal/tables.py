@@ -7,6 +7,9 @@ A table that is too wide gives way in this order:
 3. The few widest cells overflow their column, and their row continues on the next line, as in `df`.
 4. Columns of priority 1 are dropped.
 5. The last columns go below their row.
+
+The tables of rich would worsen the output: in 40 cells, they cut `billing/nightly-export` to `billing…`. Their import
+would also slow `peercron status` by a fifth (23 ms).
 """
 
 from __future__ import annotations

@@ -246,16 +246,19 @@ def test_a_busy_node_refuses_a_restore(shell: Shell, file: Path, monkeypatch: py
 
 def test_progress_is_shown_on_terminals(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     pieces = [bytes(1024)] * 4
-    assert list(progress.with_progress(pieces, "saving", 4096)) == pieces
-    assert capsys.readouterr().err == ""
+
+    def shown(label: str, total: int | None) -> str:
+        with progress.progress_line(label, total) as counting:
+            assert list(counting(pieces)) == list(counting(pieces)) == pieces  # a repeated request begins again
+        return capsys.readouterr().err
+
+    assert shown("saving", 4096) == ""
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
-    assert list(progress.with_progress(pieces, "sending", 4096)) == pieces
-    drawn = capsys.readouterr().err.split("\r")
-    assert "2.0 KiB of 4.0 KiB" in drawn[2]
-    assert drawn[4].count("█") == progress.WIDTH
-    assert drawn[-1] == "\033[K"
-    assert list(progress.with_progress(pieces, "saving")) == pieces
-    assert "saving  1.0 KiB" in capsys.readouterr().err
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setenv("COLUMNS", "80")
+    assert "4.0 KiB of 4.0 KiB" in (drawn := shown("sending", 4096))
+    assert drawn.endswith("\033[2K"), "the line is erased"
+    assert "[bold]saving 4.0 KiB" in shown("[bold]saving", None)
 
 
 def test_a_snapshot_that_is_too_large_to_restore_is_reported(

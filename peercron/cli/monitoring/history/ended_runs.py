@@ -19,6 +19,7 @@ from peercron.cli.output import (
     short_name,
 )
 from peercron.cli.pagination import pages
+from peercron.cli.progress import format_size
 
 if TYPE_CHECKING:
     from peercron.formats.api.history import EndedRun, MissingTime
@@ -76,12 +77,7 @@ def bytes_text(size: int | None) -> str:
     >>> bytes_text(1_900_000_000), bytes_text(None)
     ('1.8 GiB', '–')
     """
-    if size is None:
-        return "–"
-    for unit, unit_bytes in (("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)):
-        if size >= unit_bytes:
-            return f"{size / unit_bytes:.1f} {unit}"
-    return f"{size} B"
+    return "–" if size is None else format_size(size)
 
 
 def print_missing(missing: list[MissingTime], options: Options) -> None:
