@@ -1,7 +1,9 @@
 """Converts the query or the JSON body of a request to the type that its endpoint declares.
 
-msgspec does not decode the request in one call, because it would stop at the first error, with a message for
-programmers. Lengths, patterns and upper limits in a body are left to `apply`, which checks them for all callers.
+`msgspec.convert` would worsen the messages: it stops at the first error, and says "Invalid enum value 'shard'" without
+the valid values, or the one that was meant.
+
+Lengths, patterns and upper limits in a body are left to `apply`, which checks them for all callers.
 """
 
 from __future__ import annotations
@@ -13,11 +15,12 @@ from typing import Any, Generic
 import msgspec.inspect as types
 
 from peercron.core.struct_rows import as_struct
-from peercron.daemon.requests.body_fields import BodyFields, fields_of
+from peercron.daemon.requests.body_fields import fields_of
 from peercron.daemon.requests.errors import BadRequest
 from peercron.daemon.requests.parameters import query_flag, query_integer
+from peercron.errors import ConfigError, Problem
 from peercron.formats.api.endpoint import In
-from peercron.formats.api.field_types import PARSER, Query
+from peercron.formats.api.field_types import JSON_INTEGER_MAX, PARSER, Query, as_integer
 from peercron.formats.api.parameters import QUERY_NUMBER_MAX
 from peercron.system.config.fields import nearest
 
@@ -50,6 +53,14 @@ class _Field:
             return {str(option): option for option in self.kind.values}
         return {}
 
+    def chosen(self, given: object) -> Any:
+        """Return the option with this text. Raises ValueError if there is none."""
+        options = self.options
+        if isinstance(given, str) and given in options:
+            return options[given]
+        hint = nearest(given[:80], tuple(options)) if isinstance(given, str) else ""
+        raise ValueError(f"{given!r:.80}: must be one of {', '.join(options)}{hint}")
+
 
 class RequestParser(Generic[In]):
     """Reads requests of one type."""
@@ -72,55 +83,65 @@ class RequestParser(Generic[In]):
             wanted = [(name, each) for name, each in fields.items() if each.declared.required or name in query]
             return self._takes(**{each.declared.name: _from_query(query, name, each) for name, each in wanted})
         body = fields_of(parsed_body, tuple(fields))
-        values = {
-            each.declared.name: _from_body(body, name, each)
-            for name, each in fields.items()
-            if each.declared.required or (name in body.values and not (each.is_nullable and body.values[name] is None))
-        }
-        body.check()
+        values, problems = {}, []
+        for name, each in fields.items():
+            if each.declared.required or (name in body and not (each.is_nullable and body[name] is None)):
+                try:
+                    values[each.declared.name] = _from_body(body, name, each)
+                except ValueError as error:
+                    problems.append(Problem(name, str(error)))
+        if problems:
+            raise ConfigError(problems)
         return self._takes(**values)
 
 
 def _from_query(query: Mapping[str, str], name: str, field: _Field) -> Any:
     given = query.get(name)
-    if field.parse is not None:
-        try:
+    try:
+        if field.parse is not None:
             return field.parse(given or "")
-        except ValueError as error:
-            raise BadRequest(f"query.{name}", str(error)) from None
-    if given is None:
-        raise BadRequest(f"query.{name}", "required")
-    if options := field.options:
-        if given not in options:
-            message = f"{given!r:.80}: must be one of {', '.join(options)}{nearest(given[:80], tuple(options))}"
-            raise BadRequest(f"query.{name}", message)
-        return options[given]
+        if given is None:
+            raise ValueError("required")
+        if field.options:
+            return field.chosen(given)
+    except ValueError as error:
+        raise BadRequest(f"query.{name}", str(error)) from None
     if isinstance(field.kind, types.IntType):
         return query_integer(query, name, 0, low=field.kind.ge or 0, high=field.kind.le or QUERY_NUMBER_MAX)
     return query_flag(query, name) if isinstance(field.kind, types.BoolType) else given
 
 
-def _from_body(body: BodyFields, name: str, field: _Field) -> Any:
-    """Return the value of a field. If it is wrong, note the problem in `body`."""
-    given, declared = body.values.get(name), field.declared
+def _from_body(body: Mapping[str, Any], name: str, field: _Field) -> Any:
+    """Return the value of a field. Raises ValueError, which quotes only its start: it may be as long as the body."""
+    given = body.get(name)
     if field.parse is not None:
-        try:
-            return field.parse(given)
-        except ValueError as error:
-            return body.reject(name, str(error), None)
-    if options := field.options:
-        if isinstance(given, str) and given in options:
-            return options[given]
-        hint = nearest(given[:80], tuple(options)) if isinstance(given, str) else ""
-        return body.reject(name, f"{given!r:.80}: must be one of {', '.join(options)}{hint}", None)
+        return field.parse(given)
+    if field.options:
+        return field.chosen(given)
     match field.kind:
         case types.BoolType():
-            return body.flag(name)
+            if name in body and not isinstance(given, bool):
+                raise ValueError(f"must be true or false, not {given!r:.80}")
+            return bool(given)
         case types.IntType(ge=low):
-            return body.integer(name, low=low or 0)
+            return _whole_number(as_integer(given), low or 0)
         case types.StrType():
-            return body.text(name, None if declared.required else "")
+            if field.declared.required and given in (None, ""):
+                raise ValueError("required: text")
+            if given is not None and not isinstance(given, str):
+                raise ValueError(f"must be text, not {given!r:.80}")
+            return given or ""
         case types.AnyType():
-            return given if name in body.values else body.reject(name, "required: any JSON", None)
+            if name not in body:
+                raise ValueError("required: any JSON")
+            return given
         case _:
             raise TypeError(f"the field {name} needs `parsed_by`")
+
+
+def _whole_number(given: object, low: int) -> int:
+    if given is None:
+        raise ValueError("required: a whole number")
+    if type(given) is not int or not low <= given <= JSON_INTEGER_MAX:
+        raise ValueError(f"must be a whole number from {low} to {JSON_INTEGER_MAX}, not {given!r:.80}")
+    return given

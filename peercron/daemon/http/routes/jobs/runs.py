@@ -270,7 +270,7 @@ async def report_defaults(request: web.Request, _: NoQuery) -> api.DefaultsTaken
 
     A Python job sends this by itself. The header `Authorization` must have the attempt's PEERCRON_TOKEN.
     """
-    body = (fields_of(await optional_json_body(request), (*api.DefaultsBody.__struct_fields__,))).values
+    body = fields_of(await optional_json_body(request), api.DefaultsBody.__struct_fields__)
     token, params = as_integer(body.get("token")), body.get("params")
     if type(token) is not int or not isinstance(params, dict) or not all(type(each) is str for each in params.values()):
         raise ConfigError([Problem("", "must be an object with `token` (a whole number) and `params` (texts by name)")])
@@ -293,7 +293,7 @@ async def checkpoint(request: web.Request, _: NoQuery) -> api.CheckpointTaken:
     The field `token` is the fencing token of the attempt that saves the checkpoint. The header `Authorization` must
     have the credential of the same attempt, from its variable PEERCRON_TOKEN.
     """
-    body = (fields_of(await optional_json_body(request), (*api.CheckpointBody.__struct_fields__,))).values
+    body = fields_of(await optional_json_body(request), api.CheckpointBody.__struct_fields__)
     token = as_integer(body.get("token"))
     if "data" not in body or type(token) is not int:
         raise ConfigError([Problem("", "must be an object with `token` (a whole number) and `data` (any JSON)")])
