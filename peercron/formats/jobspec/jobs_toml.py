@@ -1,4 +1,8 @@
-"""Reads and writes the text of jobs.toml. `parse` interprets the keys."""
+"""Reads and writes the text of jobs.toml. `parse` interprets the keys.
+
+tomli-w would change stored values: if it writes a script in several lines, it also turns the CR LF of an `http.body`
+into LF. It would worsen the messages of `plan` too, which need a value in one line, with invisible characters escaped.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Finds the time zone of this host: the one in which cron runs, and the one of a command's local times."""
+"""Finds the time zone of this host: the one in which cron runs, and the one of a command's local times.
+
+tzlocal would change the zone that imported jobs store. It believes /etc/timezone, so it says UTC in a container that
+has the host's /etc/localtime mounted as a file. It also hides /etc/localtime when TZ is set.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Converts Python values to JSON and back, including datetimes, UUIDs, Decimals, enums, dataclasses and models."""
+"""Converts Python values to JSON and back, including datetimes, UUIDs, Decimals, enums, dataclasses and models.
+
+msgspec reads what it can. Alone, it would change stored values: it writes PT5400S for 1h30m and Z for +00:00, and
+cannot read 1h30m, a union of two dataclasses, or an enum with mixed values.
+"""
 
 from __future__ import annotations
 

@@ -2,7 +2,9 @@
 
 The module `ssl` gives these facts only for a peer's certificate that it accepts. A node also needs them for its own
 certificate, above all when no peer accepts that certificate any more. The format is that of RFC 5280, section 4.1.
-`cryptography` is no substitute here, because it refuses some certificates that OpenSSL accepts.
+
+`cryptography` would worsen messages. It warns of the public roots with the serial number 0, and raises a ParseError for
+certificates that OpenSSL accepts, such as one with `_` in a PrintableString. A node would then not start.
 """
 
 from __future__ import annotations
