@@ -21,7 +21,6 @@ from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
 from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.nodes.workers import workers_of
-from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.runs.packed_runs import has_outcome, unpack_entry
 from peercron.core.struct_rows import as_struct
@@ -31,7 +30,7 @@ from peercron.system.text.control_characters import printable
 from peercron.units import counted, format_duration, span
 from peercron.views.disconnected_attempts import confirm_down_advice, earliest_move_ms
 from peercron.views.error_lines import error_line
-from peercron.views.history import nodes_in_words
+from peercron.views.history import nodes_in_words, row_of_run
 from peercron.views.name_lists import NAMES_SHOWN, first_names
 from peercron.views.problems.advice import repair_of_alert, with_unrepaired_flows
 from peercron.views.problems.repairs import AskAdministrator, Look, SuggestedRepair, repair_view

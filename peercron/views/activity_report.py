@@ -11,12 +11,11 @@ from peercron.core.error_lines import with_error_line
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.history_rows import NotedRuns, Repeats
 from peercron.core.model.runs import RunState
-from peercron.core.queries.runs.history_rows import LAST_LINE_LENGTH_MAX
 from peercron.core.reasons import code_of, words
 from peercron.core.run_notes import notes_in
 from peercron.core.struct_rows import as_struct
 from peercron.units import span
-from peercron.views.history import nodes_in_words
+from peercron.views.history import LAST_LINE_LENGTH_MAX, nodes_in_words
 from peercron.views.json_rows import instant
 from peercron.views.long_runs import LONG_MS_MIN, Usual, started_ms
 from peercron.views.problems.advice import advice_for

@@ -1,16 +1,20 @@
-"""Rows of the history as JSON-ready data. Live runs have rows of the same form."""
+"""Rows of the history with their error lines, and as JSON-ready data. Live runs have rows of the same form."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.error_lines import find_error_line, shortened
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import LIVE_RUN_STATES, LedgerEntry, Run, RunState
-from peercron.core.queries.runs.history_rows import named_nodes
+from peercron.core.queries.runs.history_rows import named_nodes, raw_row_of_run, row_of_entry
+from peercron.core.queries.runs.lookups import packed_since
+from peercron.core.queries.runs.packed_runs import id_of_packed, unpack_entry, unpack_run
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
+from peercron.core.row_copies import replace
 from peercron.views.error_lines import FAILURES, error_line
 from peercron.views.json_rows import instant, ledger_view, run_view
 from peercron.views.name_lists import first_names
@@ -19,6 +23,53 @@ if TYPE_CHECKING:
     from peercron.formats.api import jobs as jobs_api
     from peercron.formats.api.history import EndedRun
     from peercron.formats.api.runs import RunView
+
+Row = TypeVar("Row")
+#: The error line of a run is shortened to this length.
+LAST_LINE_LENGTH_MAX: Final = 200
+
+
+def with_last_line(row: Row) -> Row:
+    """Return a row of `ClusterState.unwritten` as the history has it: with the error line in place of the output."""
+    if type(row) is not HistoryRow or not row.output_tail:
+        return row
+    return replace(
+        row, last_line=shortened(find_error_line(row.output_tail).text, LAST_LINE_LENGTH_MAX), output_tail=""
+    )
+
+
+def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
+    return with_last_line(raw_row_of_run(state, run))
+
+
+def known_rows(
+    state: ClusterState, job_uid: str, since_ms: int, until_ms: int, kept: int
+) -> tuple[list[HistoryRow], bool]:
+    """Return a job's rows for the runs and slots that ended between two instants.
+
+    Also return whether the rows are complete. They are incomplete if the ledger has dropped entries of this period, or
+    if a run's details were dropped and only its ledger entry is left. Another thread may call this function, because it
+    only reads immutable rows.
+
+    `kept`: the maximum number of ledger entries per job.
+    """
+    packed = packed_since(state, job_uid, since_ms)
+    is_whole = not packed or len(packed) < kept or len(packed) < len(state.ledger.get(job_uid, ()))
+    job = state.jobs.get(job_uid)
+    key = job.key if job is not None else state.deleted_jobs.get(job_uid, job_uid)
+    in_full = {id_of_packed(job_uid, each): each for each in state.ended_runs.get(job_uid, ())} if packed else {}
+    rows = []
+    for each in packed:
+        entry = unpack_entry(job_uid, each)
+        if entry.decided_ms > until_ms:
+            break
+        run = in_full.get(entry.run_id)
+        if run is not None:
+            rows.append(row_of_run(state, unpack_run(job_uid, key, run)))
+        else:
+            rows.append(row_of_entry(state, job_uid, key, entry))
+            is_whole = is_whole and not entry.attempts
+    return rows, is_whole
 
 
 def run_of_row(row: HistoryRow) -> Run:

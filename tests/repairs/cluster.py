@@ -29,6 +29,7 @@ from peercron.core.reconciler.spec_builder import build_spec
 from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.http.app import serve
 from peercron.system.config.settings import load
+from peercron.views.history import with_last_line
 from tests.core.builders import info, internal_error
 from tests.daemon.http.conftest import FakeNode
 from tests.repairs.manual_slots import HOUR
@@ -112,7 +113,7 @@ class Cluster:
         if error := internal_error(state, verdict):
             raise error
         rows = [row for row in state.unwritten if isinstance(row, HistoryRow)]
-        self._unwritten += state.unwritten
+        self._unwritten += map(with_last_line, state.unwritten)
         state.unwritten.clear()
         model.observe(state, rows)
         for node_id, held in state.live_attempts.items():

@@ -56,6 +56,7 @@ from peercron.formats.outputs.pieces import Piece
 from peercron.formats.wire.worker_messages import OutputPiece
 from peercron.node.history.audit_table import AuditBatch
 from peercron.system.config.settings import load
+from peercron.views.history import with_last_line
 from tests.core.builders import info, internal_error
 from tests.daemon.http.conftest import NOW_MS, FakeNode
 from tests.proxy_secret import proxy_secret_in
@@ -114,7 +115,7 @@ class Member(FakeNode):
         if not file.is_open:
             file.open()
         entries = [row for row in rows if isinstance(row, AuditEntry)]
-        file.add([row for row in rows if not isinstance(row, AuditEntry)], self.state.now_ms)
+        file.add([with_last_line(row) for row in rows if not isinstance(row, AuditEntry)], self.state.now_ms)
         file.add_audit(AuditBatch(entries, file.audit_through, self.state.index))
         rows.clear()
         return file.read(question)

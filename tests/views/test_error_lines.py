@@ -11,9 +11,9 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.core.reasons import words
 from peercron.views.error_lines import ERROR_LINE_LENGTH_MAX, error_line, error_line_by_id
+from peercron.views.history import row_of_run
 from tests.core.builders import NOW, SECOND, cluster, done, finished, fired, only_run, place, put, run_row
 from tests.error_lines.failures import FAILURES, KNOWN_MISSES, RECORDED, wrong_lines, wrongly_merged
 

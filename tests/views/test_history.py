@@ -8,9 +8,8 @@ from peercron.core.commands.runs import RunJob
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import AttemptState, Run, RunState
-from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.core.queries.runs.lookups import find_entry
-from peercron.views.history import any_ledger_view, any_run_view, history_view, run_of_row
+from peercron.views.history import any_ledger_view, any_run_view, history_view, row_of_run, run_of_row
 from peercron.views.json_rows import instant
 from tests.core.builders import NOW, cluster, done, finished, only_run, put, run_row, started
 

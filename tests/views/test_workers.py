@@ -17,13 +17,13 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.policies import Mode, Notify
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.runs.history_rows import named_nodes, row_of_run
+from peercron.core.queries.runs.history_rows import named_nodes
 from peercron.core.queries.runs.packed_runs import outcome_and_times
 from peercron.daemon.metrics.cluster import worker_metrics
 from peercron.views.doctor.jobs import of_full_nodes, of_job
 from peercron.views.doctor.workers import TOKEN_NOTICE_MS, of_group
 from peercron.views.explain import explain
-from peercron.views.history import history_view
+from peercron.views.history import history_view, row_of_run
 from peercron.views.json_rows import instant, run_view
 from peercron.views.schedule_simulator import simulate, simulated_cluster
 from peercron.views.shard_lines import group_lines

@@ -24,7 +24,7 @@ from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.queries.attempts.repeated_runs import is_repeated
 from peercron.core.queries.attempts.retries import asked_pause_ms
-from peercron.core.queries.runs.history_rows import row_of_entry, row_of_run
+from peercron.core.queries.runs.history_rows import raw_row_of_run, row_of_entry
 from peercron.core.queries.runs.packed_runs import (
     has_outcome,
     id_of_packed,
@@ -131,7 +131,7 @@ def record_run(state: ClusterState, run: Run, *, is_retried: bool = False) -> No
         note_slot(state, run.id, run.state)
     _record(state, run.job_uid, entry)
     if state.unwritten is not None:
-        row = row_of_run(state, run)
+        row = raw_row_of_run(state, run)
         state.unwritten.append(replace(row, asks_retry=True) if is_retried and asked_pause_ms(run) else row)
     if state.statistics is not None:
         state.statistics.repeated[is_repeated(state, run)] += 1

@@ -8,12 +8,12 @@ value is the same schedule.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from peercron.core.limits import EVERY_MS_MIN
-from peercron.core.model.triggers import CronTrigger
+from peercron.core.model.triggers import CronTrigger, Trigger
 from peercron.core.schedule import systemd_timers
 from peercron.core.schedule.cron import (
     EXPRESSION_LENGTH_MAX,
@@ -24,6 +24,7 @@ from peercron.core.schedule.cron import (
     read_values,
 )
 from peercron.core.schedule.in_words import MONTH_NAMES, WEEKDAY_NAMES, cron_in_words
+from peercron.core.schedule.slots import check, fires
 from peercron.core.schedule.zones import zone_named
 from peercron.first_use import lazy_pattern
 from peercron.units import format_duration, parse_duration_ms
@@ -62,12 +63,15 @@ class _Reading(NamedTuple):
     remark: str = ""
 
 
-def translation(text: str, trigger: CronTrigger, fires: Callable[[str], bool]) -> str:
+def check_with_hints(trigger: Trigger) -> str | None:
+    """Return why the trigger is invalid and what to write instead, or None if it is valid."""
+    return check(trigger, translation)
+
+
+def translation(text: str, trigger: CronTrigger) -> str:
     """Return a hint that says what to write instead of an invalid expression of the trigger, or "" if there is none.
 
-    `fires` says whether an expression is valid and matches a date.
-
-    >>> translation(text := "0 0 12 ? * 2-6", CronTrigger(text), lambda expression: True)
+    >>> translation(text := "0 0 12 ? * 2-6", CronTrigger(text))
     "it looks like Quartz; write '0 0 12 * * 1-5': at 12:00, on Monday to Friday"
     """
     if len(text) > EXPRESSION_LENGTH_MAX:

@@ -39,7 +39,7 @@ numbers for `H`.
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from itertools import islice, takewhile
 from typing import NamedTuple, overload
@@ -61,7 +61,6 @@ from peercron.core.model.triggers import (
 )
 from peercron.core.row_copies import replace
 from peercron.core.schedule.cron import EVERY_DAY, ExpressionError, Field, Pick, parse, pick_for, picks_by_uid
-from peercron.core.schedule.dialect_hints import translation
 from peercron.core.schedule.dst import LAST_S, LocalTimes, Slots
 from peercron.core.schedule.moves import DAY_MS, Moves, target_day
 from peercron.core.schedule.pins import NO_PINS, Pins, moved_times
@@ -84,6 +83,9 @@ SECOND_MS = 1_000
 #: after SPAN_AVERAGED_DAYS.
 DAYS_AVERAGED = 60
 SPAN_AVERAGED_DAYS = 4 * 365
+
+#: Returns what to write instead of an invalid expression of the trigger, or "".
+Hint = Callable[[str, CronTrigger], str]
 
 
 class ScheduleError(ValueError):
@@ -124,7 +126,7 @@ def depends_on_uid(trigger: Trigger) -> bool:
     return isinstance(trigger, CronTrigger) and any(map(picks_by_uid, trigger.expressions))
 
 
-def check(trigger: Trigger) -> str | None:
+def check(trigger: Trigger, hint: Hint | None = None) -> str | None:
     """Return why the trigger is invalid, or None if it is valid. The text starts with the name of the field.
 
     >>> check(CronTrigger("30 25 * * *")).partition(";")[0]
@@ -132,7 +134,7 @@ def check(trigger: Trigger) -> str | None:
     """
     match trigger:
         case CronTrigger():
-            return _check_cron(trigger)
+            return _check_cron(trigger, hint)
         case EveryTrigger():
             too_short = trigger.every_ms < EVERY_MS_MIN
             return f"every: {trigger.every_ms} ms is too short; at least {EVERY_MS_MIN} ms" if too_short else None
@@ -368,12 +370,12 @@ class _CronTimes:
 
 
 @lru_cache(maxsize=RULES_KEPT)
-def _check_cron(trigger: CronTrigger) -> str | None:
+def _check_cron(trigger: CronTrigger, hint: Hint | None) -> str | None:
     # H in the month can make an expression that never fires (`0 0 31 H *`). So check all twelve months.
     for text in trigger.expressions:
         try:
             for number in range(12 if picks_by_uid(text) else 1):
-                _read(trigger, text, partial(_always, number))
+                _read(trigger, text, partial(_always, number), hint)
         except ScheduleError as error:
             is_one_of_several = trigger.more and zone_named(trigger.timezone) is not None
             return f"{error} (in {text!r:.80})" if is_one_of_several else str(error)
@@ -443,12 +445,12 @@ def unknown_zone(name: str) -> str:
     return f"{name!r} is not known; {advice}"
 
 
-def _read(trigger: CronTrigger, text: str, pick: Pick) -> Slots:
+def _read(trigger: CronTrigger, text: str, pick: Pick, hint: Hint | None = None) -> Slots:
     zone = known_zone(trigger)
     try:
         expression = parse(text, pick)
     except ExpressionError as error:
-        instead = translation(text, trigger, _fires)
+        instead = hint(text, trigger) if hint else ""
         raise ScheduleError(f"{error.problem}; {instead}" if instead else str(error)) from None
     days = tuple(calendar for calendar in expression.days if _next_day(calendar, PROBE_DAY) is not None)
     if not days:
@@ -458,7 +460,7 @@ def _read(trigger: CronTrigger, text: str, pick: Pick) -> Slots:
     return Slots(_CronTimes(expression.times, days), zone, trigger.dst_gap or gap, trigger.dst_overlap or overlap)
 
 
-def _fires(text: str) -> bool:
+def fires(text: str) -> bool:
     """Return whether an expression is valid, and matches a date."""
     try:
         return _first_day(parse(text, partial(_always, 0)).days, PROBE_DAY) is not None

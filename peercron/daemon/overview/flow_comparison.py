@@ -16,7 +16,6 @@ from peercron.core.queries.flows.packed_flows import (
     places_of_flows,
     start_of_first_run,
 )
-from peercron.core.queries.runs.history_rows import LAST_LINE_LENGTH_MAX
 from peercron.errors import Refused
 from peercron.formats.api import flows as api
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
@@ -26,6 +25,7 @@ from peercron.node.port import NodePort
 from peercron.units import parse_instant_ms
 from peercron.views.error_lines import FAILURES, error_line, error_line_by_id
 from peercron.views.flows import flow_view_in_parts
+from peercron.views.history import LAST_LINE_LENGTH_MAX
 from peercron.views.long_runs import LONG_FACTOR, LONG_MS_MIN
 
 #: The flows of a job are listed in pages of this size. The usual times come from a page and the one before it.

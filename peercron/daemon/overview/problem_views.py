@@ -22,7 +22,7 @@ from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.jobs.revisions import last_change
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.queues.item_runs import queue_index
-from peercron.core.queries.runs.history_rows import named_nodes, row_of_run
+from peercron.core.queries.runs.history_rows import named_nodes
 from peercron.core.queries.runs.lookups import find_run, last_entry
 from peercron.daemon.overview.problem_groups import Cause, Groups, group_problems
 from peercron.daemon.overview.problem_list import ProblemList, verdict_for
@@ -45,6 +45,7 @@ from peercron.units import counted
 from peercron.views.activity_report import ReportLine, note_line
 from peercron.views.disconnected_attempts import visible_disconnected
 from peercron.views.error_lines import FAILURES
+from peercron.views.history import row_of_run
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import Advice, advice_for, repair_of_edit
 from peercron.views.problems.problem import AWAY, DISCONNECTED, ListedProblem, Standing, error_of, wording_of

@@ -34,9 +34,9 @@ from peercron.core.model.triggers import (
     Trigger,
     timezone_of,
 )
-from peercron.core.schedule.dialect_hints import EVERY_MS_MAX
+from peercron.core.schedule.dialect_hints import EVERY_MS_MAX, check_with_hints
 from peercron.core.schedule.in_words import date_texts
-from peercron.core.schedule.slots import check, unknown_zone
+from peercron.core.schedule.slots import unknown_zone
 from peercron.core.schedule.zones import offset_at, zone_in_any_case, zone_named
 from peercron.formats.jobspec.health_checks import probe_duration_ms, read_url_probe, render_url_probe
 from peercron.formats.jobspec.inner_tables import OnTable
@@ -134,7 +134,7 @@ def _time_trigger(key: str, table: JobTable, add_problem: AddProblem) -> Trigger
     if isinstance(trigger, REPEATING) and (table.not_before is not None or table.not_after is not None):
         first_ms, last_ms = (_date_ms(each, table, add_problem) for each in DATE_KEYS)
         trigger = replace(trigger, not_before_ms=first_ms, not_after_ms=last_ms)
-    if problem := check(trigger):
+    if problem := check_with_hints(trigger):
         # If the problem is in another key, its text starts with that key: "timezone: …".
         other, _, message = problem.partition(": ")
         add_problem(*((other, message) if other in JOB_KEYS else (key, problem)))

@@ -15,10 +15,10 @@ from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.queries.flows.joins import job_of
 from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.flows.unrepaired_flows import is_by_hand, open_steps
-from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
+from peercron.views.history import row_of_run
 from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, ListedProblem, Standing
 from peercron.views.problems.repairs import Look, RetryFlow, SuggestedRepair
 from peercron.views.problems.run_repairs import SLOTS_TRIED, repair_of_flow

@@ -4,6 +4,7 @@ from peercron.core.commands.members import ExpireSession
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import AttemptState
 from peercron.formats.wire import snapshot
+from peercron.views.history import with_last_line
 from tests.core.builders import NOW, cluster, done, finished, fired, only_run, put
 from tests.core.state_digest import digest
 
@@ -30,7 +31,7 @@ def test_a_history_row_has_the_outcome_times_usage_and_last_line_of_a_run() -> N
     run = only_run(state)
     used = {"cpu_ms": 7, "peak_bytes": 8, "started_ms": NOW + 1_001, "exit_code": 3, "output_tail": "a\nb\n \n"}
     done(state, finished(run, AttemptState.FAILED, reason="exit code 3", **used), NOW + 5_000)
-    (row,) = state.unwritten
+    (row,) = map(with_last_line, state.unwritten)
     assert isinstance(row, HistoryRow)
     assert (row.run_id, row.outcome, row.reason, row.exit_code) == (run.id, "failed", "exit code 3", 3)
     assert (row.started_ms, row.ended_ms, row.attempts) == (NOW + 1_001, NOW + 5_000, 1)

@@ -8,14 +8,15 @@ from datetime import UTC, datetime
 from itertools import islice
 
 from peercron.core.model.triggers import CronTrigger
-from peercron.core.schedule.slots import check, slots_after
+from peercron.core.schedule.dialect_hints import check_with_hints
+from peercron.core.schedule.slots import slots_after
 from peercron.formats.jobspec.parse import read_job
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 def refusal(schedule: str, zone: str = "UTC") -> str:
-    found = check(CronTrigger(schedule, zone))
+    found = check_with_hints(CronTrigger(schedule, zone))
     assert found is not None, schedule
     return found
 

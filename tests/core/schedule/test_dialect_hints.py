@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from peercron.core.model.triggers import CronTrigger
-from peercron.core.schedule.slots import check
+from peercron.core.schedule.dialect_hints import check_with_hints
 from tests.core.schedule.followed_hints import refusal, times_of_hint
 
 
@@ -47,12 +47,12 @@ from tests.core.schedule.followed_hints import refusal, times_of_hint
     ],
 )
 def test_the_message_has_the_expression_to_write(expression: str, instead: str) -> None:
-    assert instead in (check(CronTrigger(expression)) or "")
+    assert instead in (check_with_hints(CronTrigger(expression)) or "")
 
 
 def test_only_a_path_or_a_program_with_a_suffix_is_taken_for_a_command() -> None:
-    assert "`shell`" in (check(CronTrigger("0 2 * * * backup.sh")) or "")
-    assert "`shell`" not in (check(CronTrigger("0 2 * * MON x")) or "")
+    assert "`shell`" in (check_with_hints(CronTrigger("0 2 * * * backup.sh")) or "")
+    assert "`shell`" not in (check_with_hints(CronTrigger("0 2 * * MON x")) or "")
 
 
 @pytest.mark.parametrize(
@@ -129,4 +129,4 @@ def test_years_that_no_keys_express_get_no_value(expression: str) -> None:
 
 @pytest.mark.parametrize("expression", ["*/90 * * * *", "0 18 24 12 * 2027", "04:00 Asia/Tokyo"])
 def test_keys_for_one_of_several_expressions_need_a_job_of_their_own(expression: str) -> None:
-    assert ", in a job of its own" in (check(CronTrigger("@daily", more=(expression,))) or "")
+    assert ", in a job of its own" in (check_with_hints(CronTrigger("@daily", more=(expression,))) or "")

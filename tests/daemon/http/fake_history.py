@@ -8,9 +8,9 @@ from pathlib import Path
 from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
-from peercron.core.queries.runs.history_rows import known_rows
 from peercron.node.history.damage import change_marks
 from peercron.node.history.history_file import Answer, HistoryFile, Question, Retention
+from peercron.views.history import known_rows, with_last_line
 from tests.open_resources import AFTER_TEST
 
 
@@ -43,5 +43,5 @@ class FakeHistory:
         state = self._state()
         for uid in tuple(state.ledger):
             self.file.add(known_rows(state, uid, 0, 1 << 60, LEDGER_KEPT_PER_JOB)[0])
-        self.file.add(state.unwritten or ())
+        self.file.add([with_last_line(row) for row in state.unwritten or ()])
         return self.file.read(question)

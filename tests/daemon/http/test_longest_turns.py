@@ -27,7 +27,6 @@ from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.limits import JOBS_PER_FILE_MAX, LEDGER_KEPT_PER_JOB
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.runs.history_rows import known_rows
 from peercron.daemon.background.problem_watcher import ProblemWatcher
 from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, NODE
 from peercron.daemon.python_gc import GcTuning, gc_paused
@@ -36,6 +35,7 @@ from peercron.formats.wire.snapshot_parts_reader import Staging
 from peercron.node.gradual_release import release_gradually, replaceable_tables
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.net.tls.issued_certificate import IssuedCertificate
+from peercron.views.history import known_rows
 from tests.core.builders import info, only_run
 from tests.core.fleet import add_fleet, end_patch, lose, start_patch
 from tests.daemon.http.conftest import NOW_MS, Site

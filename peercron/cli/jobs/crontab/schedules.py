@@ -18,7 +18,7 @@ from peercron.core.schedule.cron import (
     Field,
     unwrapped_term,
 )
-from peercron.core.schedule.slots import check
+from peercron.core.schedule.dialect_hints import check_with_hints
 
 SHORTHANDS = "@yearly, @annually, @monthly, @weekly, @daily, @midnight and @hourly"
 _FIELDS = (MINUTE, HOUR, DAY_OF_MONTH, MONTH, DAY_OF_WEEK)
@@ -80,7 +80,7 @@ def read_schedule(written: str) -> Schedule:
     if problems:
         return Schedule(problem=problems[0][0], refused=any(refused for _, refused in problems))
     expression = " ".join(texts)
-    problem = check(CronTrigger(expression))
+    problem = check_with_hints(CronTrigger(expression))
     if problem and len(expression) > EXPRESSION_LENGTH_MAX:
         return Schedule(problem=problem)
     # Every field is valid here, so the only problem left is that no date matches.

@@ -1,4 +1,4 @@
-"""Makes the rows of the history file, from runs that have just ended and from older runs that the state still has."""
+"""Makes the rows of the history file, from runs and from the entries of the ledger."""
 
 from __future__ import annotations
 
@@ -6,19 +6,15 @@ from collections.abc import Sequence
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.error_lines import find_error_line, shortened
 from peercron.core.model.history_rows import HistoryRow, JobMove
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.queries.attempts.repeated_runs import is_repeated
 from peercron.core.queries.attempts.written_outputs import count_outputs
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.nodes.workers import worker_named
-from peercron.core.queries.runs.lookups import attempts_of, packed_since
+from peercron.core.queries.runs.lookups import attempts_of
 from peercron.core.queries.runs.notes import reason_with_notes
-from peercron.core.queries.runs.packed_runs import id_of_packed, unpack_entry, unpack_run
 
-#: The error line of a run is shortened to this length.
-LAST_LINE_LENGTH_MAX: Final = 200
 #: A row names at most this many nodes.
 NODES_NAMED_MAX: Final = 32
 #: In `HistoryRow.nodes`, these precede the number of the other nodes, and the name of a group. No name begins so.
@@ -26,8 +22,8 @@ MORE_MARK: Final = "+"
 GROUP_MARK: Final = "@"
 
 
-def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
-    """Return the row of a run that has ended."""
+def raw_row_of_run(state: ClusterState, run: Run) -> HistoryRow:
+    """Return the row of a run that has ended, with `output_tail` in place of `last_line`."""
     tries = attempts_of(state, run)
     last, started, cpu_ms, peak_bytes = run.final_attempt, [], 0, 0
     for attempt in tries:
@@ -48,7 +44,7 @@ def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
         ended_ms=run.finished_ms or state.now_ms,
         exit_code=last.exit_code if last is not None else None,
         flow=run.flow,
-        last_line=_last_line(last.output_tail) if last is not None and run.state is not RunState.SUCCEEDED else "",
+        output_tail=last.output_tail if last is not None and run.state is not RunState.SUCCEEDED else "",
         cpu_ms=cpu_ms or None,
         peak_bytes=peak_bytes or None,
         token=last.token if last is not None else 0,
@@ -76,36 +72,6 @@ def row_of_entry(state: ClusterState, job_uid: str, job_key: str, entry: LedgerE
         token=entry.token,
         revision_number=entry.revision_number,
     )
-
-
-def known_rows(
-    state: ClusterState, job_uid: str, since_ms: int, until_ms: int, kept: int
-) -> tuple[list[HistoryRow], bool]:
-    """Return a job's rows for the runs and slots that ended between two instants.
-
-    Also return whether the rows are complete. They are incomplete if the ledger has dropped entries of this period, or
-    if a run's details were dropped and only its ledger entry is left. Another thread may call this function, because it
-    only reads immutable rows.
-
-    `kept`: the maximum number of ledger entries per job.
-    """
-    packed = packed_since(state, job_uid, since_ms)
-    is_whole = not packed or len(packed) < kept or len(packed) < len(state.ledger.get(job_uid, ()))
-    job = state.jobs.get(job_uid)
-    key = job.key if job is not None else state.deleted_jobs.get(job_uid, job_uid)
-    in_full = {id_of_packed(job_uid, each): each for each in state.ended_runs.get(job_uid, ())} if packed else {}
-    rows = []
-    for each in packed:
-        entry = unpack_entry(job_uid, each)
-        if entry.decided_ms > until_ms:
-            break
-        run = in_full.get(entry.run_id)
-        if run is not None:
-            rows.append(row_of_run(state, unpack_run(job_uid, key, run)))
-        else:
-            rows.append(row_of_entry(state, job_uid, key, entry))
-            is_whole = is_whole and not entry.attempts
-    return rows, is_whole
 
 
 def known_moves(state: ClusterState, job_uid: str) -> list[JobMove]:
@@ -151,7 +117,3 @@ def marks_of_node(state: ClusterState, name: str) -> tuple[str, ...]:
     """Return the parts of `HistoryRow.nodes` by which the runs of a node are found: its name, and a worker's group."""
     worker = worker_named(state, name)
     return (name, GROUP_MARK + worker.group) if worker is not None else (name,) if name else ()
-
-
-def _last_line(output: str) -> str:
-    return shortened(find_error_line(output).text, LAST_LINE_LENGTH_MAX)

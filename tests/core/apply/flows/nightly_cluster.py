@@ -22,6 +22,7 @@ from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.schedule.job_slots import slots_in_range
 from peercron.daemon.overview.activity_report import report_since
 from peercron.node.history.schema import connect_for_reading
+from peercron.views.history import with_last_line
 from tests.core.builders import HOUR, definition, finished, info, internal_error, job
 from tests.node.history.rows import open_file
 
@@ -151,7 +152,7 @@ class NightlyCluster:
 
     def report(self):
         self._file = self._file or open_file(self._folder)
-        self._file.add(self.state.unwritten[self._written :])
+        self._file.add([with_last_line(row) for row in self.state.unwritten[self._written :]])
         self._written = len(self.state.unwritten)
 
         async def ask(question):

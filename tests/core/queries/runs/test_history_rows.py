@@ -12,14 +12,8 @@ from peercron.core.commands.jobs import DeleteJob, MoveJob, PauseJob, ResumeJob
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.queries.runs.history_rows import (
-    LAST_LINE_LENGTH_MAX,
-    known_moves,
-    known_rows,
-    marks_of_node,
-    row_of_entry,
-    row_of_run,
-)
+from peercron.core.queries.runs.history_rows import known_moves, marks_of_node, row_of_entry
+from peercron.views.history import LAST_LINE_LENGTH_MAX, known_rows, row_of_run
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, fired, job, only_run, put
 from tests.core.worker_builders import with_workers
 

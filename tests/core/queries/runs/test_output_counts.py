@@ -3,9 +3,9 @@
 import pytest
 
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
-from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.execution import reasons
 from peercron.node.membership import last_reports
+from peercron.views.history import row_of_run
 from tests.core.builders import NOW, cluster
 
 

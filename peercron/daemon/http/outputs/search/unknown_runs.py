@@ -6,12 +6,12 @@ import sqlite3
 
 from peercron.core.apply.ledger import entries_kept
 from peercron.core.limits import DELETED_JOBS_KEPT
-from peercron.core.queries.runs.history_rows import known_rows
 from peercron.daemon.http.outputs.search.files import Sought
 from peercron.daemon.http.outputs.search.gaps import Gaps
 from peercron.node.history.queries import dropped_runs, too_old_ms
 from peercron.node.history_queries import unknown_periods
 from peercron.node.port import HistoryPort
+from peercron.views.history import known_rows
 from peercron.views.json_rows import instant
 
 

@@ -9,7 +9,6 @@ from typing import Any, Final
 from aiohttp import web
 
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.core.schedule.zones import zone_named
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.errors import BadRequest
@@ -22,7 +21,7 @@ from peercron.node.history.queries import Window, following_slot, incidents, is_
 from peercron.node.history_queries import missing
 from peercron.system.text.instant_parser import parse_period
 from peercron.views.explain_slot import MINUTE_MS, NEAR_MS, explain_slot, local_zone
-from peercron.views.history import history_view
+from peercron.views.history import history_view, row_of_run
 from peercron.views.json_rows import instant
 
 #: Latest year that a request may name. Python's dates end in 9999, and one spare year is needed: the next slot, or the

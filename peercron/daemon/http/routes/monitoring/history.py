@@ -17,7 +17,7 @@ from peercron.core.model.event_log import END_OF_COMMAND
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import LIVE_RUN_STATES
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
-from peercron.core.queries.runs.history_rows import marks_of_node, row_of_run
+from peercron.core.queries.runs.history_rows import marks_of_node
 from peercron.core.queries.runs.lookups import attempts_of, find_run
 from peercron.daemon.background.history_pages import ALWAYS_MS, AuditCopyPage, CopyPage
 from peercron.daemon.http.endpoints import serves, serves_response
@@ -54,7 +54,7 @@ from peercron.node.history.queries import (
 )
 from peercron.node.history.ranges import common
 from peercron.node.history_queries import missing
-from peercron.views.history import history_view
+from peercron.views.history import history_view, row_of_run
 from peercron.views.json_rows import instant
 from peercron.views.problems.team_repairs import note_on_scope
 
