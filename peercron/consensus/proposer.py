@@ -36,6 +36,8 @@ class _Pending:
     deadline_s: float
     #: True: the proposal is never forwarded to another member or sent again. It is dropped unless this member leads.
     here: bool = False
+    #: True: the proposal is not sent until `release` is called.
+    is_held: bool = False
     #: How many times the proposal was sent.
     sent: int = 0
     sent_s: float = 0.0
@@ -52,12 +54,21 @@ class Proposer:
         send: sends (sequence number, payload) pairs to the leader, if there is one.
         send_here: appends such pairs to the log if this member leads, and drops them otherwise.
         objection: returns an error message if some members do not support a command yet, and "" otherwise.
+        is_early: returns whether a command must wait for `release`.
     """
 
     def __init__(
-        self, member: str, send: Send, send_here: Send, objection: Callable[[Command], str] = lambda _: ""
+        self,
+        member: str,
+        send: Send,
+        send_here: Send,
+        objection: Callable[[Command], str] = lambda _: "",
+        is_early: Callable[[Command], bool] = lambda _: False,
     ) -> None:
-        self._member, self._send, self._send_here, self._objection = member, send, send_here, objection
+        self._member, self._send, self._send_here = member, send, send_here
+        self._objection, self._is_early = objection, is_early
+        #: False: no pending proposal waits for `release`.
+        self._may_hold = False
         self.session = 0
         #: True: a proposal of this session was sent, so the cluster may know the session.
         self.session_used = False
@@ -93,7 +104,7 @@ class Proposer:
             deadline_s: when to stop waiting for the verdict, in monotonic seconds.
             here: do not forward the command to another member. The command is dropped unless this member leads.
             once: a key under which the command is applied only once, whichever member proposes it.
-            by: the name of the caller, for the audit log. Only for a cluster with feature level 3 or higher.
+            by: the name of the caller, for the audit log.
 
         Returns:
             A future of the verdict. It raises NoLeader, Busy or OutcomeUnknown if there is no verdict.
@@ -114,9 +125,24 @@ class Proposer:
             raise RefusedError("limit", f"the command has {len(payload)} bytes; the maximum is {PROPOSAL_BYTES_MAX}")
         self._seq = seq
         future = asyncio.get_running_loop().create_future()
-        self._pending[self._seq] = _Pending(payload, future, deadline_s, here)
+        is_held = self._is_early(command)
+        self._may_hold = self._may_hold or is_held
+        self._pending[self._seq] = _Pending(payload, future, deadline_s, here, is_held)
         self._unsent.append(self._seq)
         return future
+
+    def release(self) -> bool:
+        """Let the next `send` take the proposals that came too early. Returns whether there are any.
+
+        Those with `here` end at their deadline instead, because this member may have lost its leadership meanwhile.
+        """
+        if not self._may_hold:
+            return False
+        held = [seq for seq, pending in self._pending.items() if pending.is_held and not pending.here]
+        for seq in held:
+            self._pending[seq].is_held = False
+        self._unsent, self._may_hold = sorted({*held, *self._unsent}), False
+        return bool(held)
 
     def send(self, now_s: float) -> None:
         """Send the unsent proposals. While there is a leader, call this before each turn of the consensus loop."""
@@ -173,7 +199,7 @@ class Proposer:
         batches: tuple[list[tuple[int, bytes]], list[tuple[int, bytes]]] = ([], [])
         for seq in seqs:
             pending = self._pending.get(seq)
-            if pending is None or (pending.here and pending.sent):
+            if pending is None or pending.is_held or (pending.here and pending.sent):
                 continue
             pending.sent += 1
             pending.sent_s = now_s

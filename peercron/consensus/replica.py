@@ -83,8 +83,6 @@ class Replica:
         self.clocks = ClockOffsets()
         #: Called before each entry that can change the state. `kernel.applied` is then the entry before it.
         self.before_apply: Callable[[], None] = lambda: None
-        #: Returns whether all members can read a configuration that has a time.
-        self.may_date_changes: Callable[[], bool] = lambda: False
         #: Kind of mail -> a handler that gets it at once, before the next step applies entries. It must not raise.
         self.urgent_mail: dict[str, Callable[[str, Any], None]] = {}
         #: When the last message or step came, in monotonic seconds.
@@ -239,7 +237,7 @@ class Replica:
         return self._changes.change(seats)
 
     def _change_ms(self) -> int:
-        return self.clocks.stamp_ms(self.kernel.now_s) if self.may_date_changes() else 0
+        return self.clocks.stamp_ms(self.kernel.now_s)
 
     def begin_snapshot(self) -> SnapshotWriter:
         """Start a snapshot of the state as it is now; see `LogStorage.begin_snapshot`."""

@@ -3,6 +3,8 @@
 A release that adds something to the replicated state raises LEVEL, and declares each addition with that level (see
 `stored_format`). The level of a cluster rises when all of its members run a release that supports the next level. Until
 then, the cluster refuses commands that need the next level. `rules` names what else changes with each level.
+
+A node only replays the levels below SERVED_LEVEL; `node.late_founders` takes its cluster there.
 """
 
 from __future__ import annotations
@@ -13,13 +15,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import MISSING, Field, fields, is_dataclass
 from enum import StrEnum
 from functools import cache, reduce
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
-from peercron.core.model.members import VOTING, MemberInfo, Seat
-from peercron.core.queries.nodes.late_founders import is_placeholder, joined_member, joined_members
+from peercron.core.commands.members import OpenSession
+from peercron.core.model.members import MemberInfo, Seat
+from peercron.core.queries.nodes.late_founders import is_placeholder, joined_member
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.service_steps import RESTART, advised
@@ -28,8 +31,8 @@ from peercron.core.stored_format import level_of_field
 
 #: The highest level that this release supports.
 LEVEL: Final = 8
-#: The level of a new cluster that lacks a founder, because that founder may run the previous release.
-LATE_FOUNDER_LEVEL: Final = LEVEL - 1
+#: The lowest level at which this release works: that of the previous release. It only replays the levels below.
+SERVED_LEVEL: Final = 7
 #: The release that introduced each level.
 RELEASES: Final[dict[int, str]] = {
     1: "0.1.0",
@@ -44,6 +47,7 @@ RELEASES: Final[dict[int, str]] = {
 
 #: A function that returns the feature level that a value needs.
 LevelOf = Callable[[Any], int]
+Row = TypeVar("Row", MemberInfo, OpenSession)
 
 
 def objection(state: ClusterState, command: Command, *, name: str = "") -> str:
@@ -77,19 +81,39 @@ def missing_seats(state: ClusterState) -> list[Seat]:
     return [seat for seat in state.seats.values() if joined_member(state, seat.id) is None]
 
 
-def awaits_founders(state: ClusterState) -> bool:
-    """Return whether a new cluster lacks founders, and all that have joined support LATE_FOUNDER_LEVEL."""
+def is_served(state: ClusterState) -> bool:
+    """Return whether a node may plan and serve requests. Until then it applies its log, and raises the level."""
+    return state.level >= SERVED_LEVEL
+
+
+def has_history_files(state: ClusterState) -> bool:
+    """Return whether the member that has saved this state has also written a history file."""
+    return state.level in rules.HISTORY_FILE
+
+
+def is_unsupported(info: MemberInfo) -> bool:
+    """Return whether a member or a worker runs a release that this one does not work with."""
+    return info.level < SERVED_LEVEL
+
+
+def unsupported_seats(state: ClusterState) -> list[Seat]:
+    """Return the seats of the members that have not reported SERVED_LEVEL."""
+    rows = state.members
+    return [seat for seat in state.seats.values() if seat.id not in rows or is_unsupported(rows[seat.id].info)]
+
+
+def why_not_served(state: ClusterState) -> str:
+    """Return the sentence that refuses a request below SERVED_LEVEL."""
+    names = ", ".join(seat.name or seat.address for seat in unsupported_seats(state)) or "its members"
+    return f"the cluster is starting: it waits a moment for {names}; try again"
+
+
+def refusal_of_release(info: MemberInfo) -> str:
+    """Return the sentence that refuses a running member or worker for which `is_unsupported` holds."""
     return (
-        state.level not in rules.FOUNDED
-        and bool(missing_seats(state))
-        and all(member.info.level >= LATE_FOUNDER_LEVEL for member in state.members.values())
+        f"{info.name} runs peercron {info.version}, but {RELEASES[LEVEL]} works only with {RELEASES[SERVED_LEVEL]} or"
+        f" newer; upgrade {info.name}"
     )
-
-
-def can_skip_founders(state: ClusterState) -> bool:
-    """Return whether the founders that have joined are a majority, which goes on even if all others are too old."""
-    voters = [seat.id for seat in state.seats.values() if seat.role in VOTING]
-    return awaits_founders(state) and 2 * sum(voter in joined_members(state) for voter in voters) > len(voters)
 
 
 def with_missing_members(state: ClusterState, refusal: str) -> str:
@@ -121,10 +145,10 @@ def default_of(field: Field[Any]) -> Any:
     return field.default if field.default_factory is MISSING else field.default_factory()
 
 
-def info_in_level(info: MemberInfo, level: int) -> MemberInfo:
-    """Return `info` with all fields that were added after this level reset to their defaults."""
-    late = [field for field in late_fields(type(info)) if level_of_field(field) > level]
-    return replace(info, **{field.name: default_of(field) for field in late}) if late else info
+def row_in_level(row: Row, level: int) -> Row:
+    """Return the row with all of its own fields that were added after this level reset to their defaults."""
+    late = [field for field in late_fields(type(row)) if level_of_field(field) > level]
+    return replace(row, **{field.name: default_of(field) for field in late}) if late else row
 
 
 def with_late_fields(info: MemberInfo, source: MemberInfo) -> MemberInfo:

@@ -25,7 +25,6 @@ from peercron.client.launcher.server_processes import as_user_of_workers
 from peercron.client.node_directory import DEFAULT_FOLDER, read_record
 from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
-from peercron.core import rules
 from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, url_scheme, worker_urls
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.formats.api.caller_headers import MINIMAL
@@ -45,7 +44,6 @@ STOP_S: Final = 35.0
 SHUTDOWN_MAX: Final = timedelta(days=1)
 #: Pause between two checks whether the cluster has a leader, and the timeout of one check.
 POLL_S, STATUS_S = 0.1, 2.0
-FOUNDERS_MISSING: Final = "start the founders that have not joined"
 
 log = logging.getLogger(__name__)
 
@@ -287,16 +285,13 @@ class Node:
     async def ready(self, timeout_s: float = 30.0) -> None:
         """Wait until there is a leader, the node has caught up, and the cluster takes calls and has the jobs.
 
-        Raises TimeoutError after `timeout_s` seconds. If only a founder or the import of the jobs is missing then, it
-        logs a warning and returns, because a majority already runs jobs.
+        Raises TimeoutError after `timeout_s` seconds. If only the import of the jobs is missing then, it logs a warning
+        and returns.
         """
         clock = SystemClock()
         until_s = clock.monotonic() + timeout_s
         while reason := await asyncio.to_thread(self._why_not_ready, min(STATUS_S, timeout_s)):
             if clock.monotonic() + POLL_S > until_s:
-                if reason.startswith(FOUNDERS_MISSING):
-                    log.warning("the new cluster takes no calls yet: %s", reason)
-                    return
                 raise TimeoutError(f"the cluster has no leader after {timeout_s:g} s: {reason}")
             await asyncio.sleep(POLL_S)
         # A module of the jobs may import the one that has called this, and then waits for its end.
@@ -328,9 +323,7 @@ class Node:
                 replace(connection, addresses=connection.addresses[:1]).request("GET", "/readyz")
         except PeercronError:
             return "the node of this host has not caught up with it yet"
-        # A new cluster stays at feature level 1, which has no queues, until each founder has joined or is skipped.
-        missing = [member["name"] for member in status["members"] if member.get("level", 1) is None]
-        return f"{FOUNDERS_MISSING}: {', '.join(missing)}" if missing and status["level"] not in rules.FOUNDED else ""
+        return ""
 
 
 def _shutdown_seconds(timeout: str | timedelta) -> float:

@@ -112,7 +112,7 @@ class ClusterQueues:
             rule.learn(self._progress)
         send = partial(own_cluster.request_under, rule, Request("POST", path, body, headers=headers))
         answer = self._repeat(send, now_s + RETRY_S, rule)
-        if not is_recent and rule.is_recognized:  # a node that has just started may have told too low a level
+        if not is_recent and rule.is_recognized:
             self._progress, self._progress_until_s = rule.progress, now_s + PROGRESS_KEPT_S
         return answer
 

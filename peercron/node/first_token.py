@@ -1,8 +1,7 @@
 """Creates the first access token of a new cluster (--first-token). Such a cluster requires a token from the start.
 
 All founders derive the same token from their secret. Each founder writes the token to the --first-token file, and
-requires it from clients at once. When all founders have joined, the cluster's feature level allows tokens. The founders
-then store the token in the cluster.
+requires it from clients at once. The founders store the token as soon as the cluster serves requests.
 
 A cluster that already runs without tokens never gets a first token. So only a node with a new data directory requires
 the token from clients. The node stores the token only if the cluster is new too (`FirstToken.founds`).

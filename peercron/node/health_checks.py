@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from peercron.core.commands.older_levels import health_for_level
 from peercron.core.model.task_kinds import Task
 from peercron.core.reconciler.health_checks import assigned_checks
 from peercron.execution.probes.schedule import ProberProtocol, target
@@ -26,9 +25,7 @@ class HealthReporter:
         self, member_id: str, machine: StateMachine, submit: Submit, prober: ProberProtocol | None = None
     ) -> None:
         self._member_id, self._machine = member_id, machine
-        self._reports = HealthReports(
-            member_id, self, lambda each, wait_s: submit(health_for_level(each, machine.state.level), wait_s), prober
-        )
+        self._reports = HealthReports(member_id, self, submit, prober)
         #: Generation, `watch_revision` and `roster_revision` of the state when the checks were last listed.
         self._seen = (-1, -1, -1)
         self._session = 0

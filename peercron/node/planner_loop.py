@@ -10,6 +10,7 @@ from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.runs import AttemptFinished
+from peercron.core.feature_level import is_served
 from peercron.core.planner.planner import Planner
 from peercron.errors import Busy, NoLeader
 from peercron.execution.attached.processes import AttachedProcesses
@@ -86,6 +87,8 @@ class PlannerLoop:
 
         Called after each turn of the consensus loop while this node leads and its clock is right.
         """
+        if not is_served(self._machine.state):
+            return
         if self._error or (self._planner is not None and self._generation == self._machine.generation):
             return
         if self._leading_since_ms is None or self._planner is not None:
@@ -133,7 +136,9 @@ class PlannerLoop:
     def review(self) -> Review:
         """Return how planning has gone. Replace a planner that has failed, and wake one whose timer was lost."""
         is_waiting = bool(self._pending or self._has_failure) and not self._has_result
-        review = Review(self._error, is_stalled=is_waiting or self._planner is None)
+        review = Review(
+            self._error, is_stalled=is_waiting or (self._planner is None and is_served(self._machine.state))
+        )
         self._silent_reviews = self._silent_reviews + 1 if is_waiting and not self._has_failure else 0
         if self._silent_reviews >= SILENT_REVIEWS_MAX:
             self._silent_reviews = 0

@@ -123,7 +123,6 @@ class NodePort(Protocol):
         """Propose a command through the leader and return its result.
 
         With `once`, a command that was applied before is not applied again; its first result is returned.
-        `once` has no effect as long as any member supports only feature level 1.
         `by` says who asked for the command, for the audit log.
 
         Raises:

@@ -54,10 +54,6 @@ class StateAssignments:
         return self._machine.state.index
 
     @property
-    def level(self) -> int:
-        return self._machine.state.level
-
-    @property
     def now_ms(self) -> int:
         return self._machine.state.now_ms
 

@@ -6,12 +6,13 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from peercron.core import feature_level, rules
+from peercron.core import feature_level
 from peercron.core.apply import apply_proposal
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands import Command, Proposal
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, StageSnapshot
 from peercron.core.model.event_log import EventLog
@@ -31,6 +32,8 @@ log = logging.getLogger(__name__)
 FOUNDING_COMMANDS_MAX = 100
 #: Commands that upload a snapshot in parts for a restore, or give up the upload.
 _STAGING = frozenset({BeginRestore, StageSnapshot, AbandonRestore})
+#: Commands that a node proposes at any level. Sessions raise the level, and a new member begins with its drain.
+_NEVER_EARLY = frozenset({OpenSession, ExpireSession, DrainMember})
 
 
 class StateMachine:
@@ -82,8 +85,14 @@ class StateMachine:
 
     def objection(self, command: Command) -> str:
         """Return why the command must not be proposed yet, or "" if all members support it."""
+        if self.is_early(command) and feature_level.level_of(command) <= feature_level.SERVED_LEVEL:
+            return ""
         reason = feature_level.objection(self.state, command)
         return feature_level.with_missing_members(self.state, words(reason)) if reason else ""
+
+    def is_early(self, command: Command) -> bool:
+        """Return whether the command must wait until the cluster has reached `SERVED_LEVEL`."""
+        return not feature_level.is_served(self.state) and type(command) not in _NEVER_EARLY
 
     def configured(self, configuration: Configuration) -> None:
         """Apply a change of the cluster's members. Raises TooOld like `apply`."""
@@ -187,7 +196,7 @@ class StateMachine:
     def _note_new_level(self, before: int) -> None:
         level = self.state.level
         if level != before:
-            self.has_new_level = before in rules.FOUNDED or self.state.index > FOUNDING_COMMANDS_MAX
+            self.has_new_level = before > 1 or self.state.index > FOUNDING_COMMANDS_MAX
             # Each new cluster raises its level. Only an upgrade is news to an operator.
             severity = logging.INFO if self.state.index > FOUNDING_COMMANDS_MAX else logging.DEBUG
             log.log(severity, "level_raised", extra={"spoken": level, "release": feature_level.RELEASES.get(level)})

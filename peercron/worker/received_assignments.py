@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from peercron.clock import Clock
-from peercron.core.feature_level import LEVEL
 from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.assignments import Assignment, Assignments, AttemptTerms
 from peercron.core.reconciler.attempt_specs import AttemptSpec
@@ -17,8 +16,6 @@ from peercron.formats.wire.worker_messages import Assigned, Spec
 
 class ReceivedAssignments:
     """The `AssignmentSource` of a worker. That protocol documents the methods."""
-
-    level = LEVEL
 
     def __init__(self, clock: Clock, on_launch: Callable[[Spec], None] = lambda _: None) -> None:
         self._clock, self._on_launch = clock, on_launch

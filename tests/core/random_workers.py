@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
-from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.health_results import ReportHealth
@@ -28,6 +27,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.model.workers import Fault, FaultKind
+from peercron.core.stored_format import SINCE
 from tests.core.builders import all_runs, definition, info
 from tests.core.random_commands import CHECKS, ENDS, JOBS, some_command
 from tests.core.worker_builders import GROUPS, opening
@@ -107,7 +107,7 @@ def _worker(dice: Random, state: ClusterState) -> Command:
         return _open(dice, state)
     worker = dice.choice(list(state.workers.values()))
     worker_id, session = worker.info.id, worker.session
-    if state.level in rules.WORKER_FAULTS and dice.random() < 0.2:
+    if state.level >= SINCE[SetFaults] and dice.random() < 0.2:
         kinds = dice.choices(list(FaultKind), k=dice.choice((0, 1, 2)))
         return SetFaults(worker_id, session - (dice.random() < 0.1), tuple(Fault(kind, "why") for kind in kinds))
     uid = dice.choice([*state.jobs, "gone"])

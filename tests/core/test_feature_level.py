@@ -15,7 +15,7 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import Command, Proposal
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.shared_state import PutKey
-from peercron.core.feature_level import LEVEL, RELEASES, SINCE, info_in_level, level_of, objection, with_missing_members
+from peercron.core.feature_level import LEVEL, RELEASES, SINCE, level_of, objection, row_in_level, with_missing_members
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.core.reasons import stored, words
@@ -224,8 +224,8 @@ def test_a_row_in_a_pair_counts_for_the_level() -> None:
 @pytest.mark.usefixtures("later")
 def test_fields_of_a_newer_level_are_left_out_of_the_description_of_a_member() -> None:
     newer = LaterInfo("a", "a", "a:1", "a:2", level=3, zone="north")
-    assert info_in_level(newer, 2) == LaterInfo("a", "a", "a:1", "a:2", level=3)
-    assert info_in_level(newer, LEVEL) is newer
+    assert row_in_level(newer, 2) == LaterInfo("a", "a", "a:1", "a:2", level=3)
+    assert row_in_level(newer, LEVEL) is newer
 
 
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: type(command).__name__)

@@ -11,7 +11,7 @@ import pytest
 
 import peercron
 from peercron.core import rules
-from peercron.core.feature_level import LEVEL
+from peercron.core.feature_level import LEVEL, SERVED_LEVEL
 from tests.upgrade.releases import WITH_WHEEL
 
 PACKAGE = Path(peercron.__file__).parent
@@ -19,36 +19,30 @@ LEVELS = {name: rules.first_level(rule) for name, rule in vars(rules).items() if
 #: Released level -> its rules. A release adds its level here.
 RELEASED = {
     2: """
-        FOUNDED IDEMPOTENCY_KEYS KEY_CHANGES PAUSE_AFTER_LOSSES PLACEMENT_HISTORY PLACEMENT_REASONS TOKENS
+        IDEMPOTENCY_KEYS KEY_CHANGES PAUSE_AFTER_LOSSES PLACEMENT_HISTORY PLACEMENT_REASONS
     """,
     3: """
-        ALERTS ATTEMPT_DETAILS AUDIT BLOCKED_RUNS_LEAVE_LOCKS CLUSTER_PAUSE_IN_SLICES DISTINCT_IDS FLOWS HISTORY_FILE
-        KEEP_BACKGROUND LEARNERS NODE_CAPACITY PAUSED_BY PAUSE_WHEN_DUE PAYLOADS POOL_TURNS REASON_CODES REMOVED_NAMES
-        RESTORE_LOSES_ONCE RETRY_BEFORE_FAIL_BACK RETURNED_ITEMS SHARDS_QUEUE_INSTEAD SHARD_TAKEOVER STAGED_JOB_FILES
-        UNICODE_JOB_NAMES UNSTARTED_LOSSES WAITING_SHARDS
+        ALERTS BLOCKED_RUNS_LEAVE_LOCKS DISTINCT_IDS FLOWS HISTORY_FILE NODE_CAPACITY PAUSE_WHEN_DUE POOL_TURNS
+        REASON_CODES REMOVED_NAMES RESTORE_LOSES_ONCE RETRY_BEFORE_FAIL_BACK RETURNED_ITEMS SHARDS_QUEUE_INSTEAD
+        SHARD_TAKEOVER UNICODE_JOB_NAMES UNSTARTED_LOSSES WAITING_SHARDS
     """,
     4: """
-        ABSENT_NODES ALERT_OUTCOMES ATTACHED_PROCESSES BACKFILL_JUDGED_AT CALL_RESULTS COUNTED_SHARDS DROPPED_RESULTS
-        ITEM_PAUSES JOINS_BY_SLOT LOST_AFTER PRECONDITIONS RESTORE_ENDS_IN_BATCHES RETRY_NEEDS_ITEM REVISIONS
-        STOPPING_SESSIONS SUSPECT_SESSIONS WEBHOOK_RESEND WORKERS
+        ABSENT_NODES ALERT_OUTCOMES CALL_RESULTS COUNTED_SHARDS DROPPED_RESULTS ITEM_PAUSES JOINS_BY_SLOT LOST_AFTER
+        PRECONDITIONS RETRY_NEEDS_ITEM REVISIONS WEBHOOK_RESEND WORKERS
     """,
     5: """
-        BATCHED_PLACEMENTS CALLEES CALL_IDS EDITS_KEEP_SLOTS FOLLOW_UIDS HELD_SLOTS JOB_FILE_RESOURCES LATE_SUCCESS
-        LONGEST_SILENCE LONG_OUTPUT_COPIES OLD_CLUSTER OLD_WORKERS ONCE_PER_NODE OUTPUT_LIMIT OWN_HOSTS PAST_SLOTS
-        PORTABLE_TEXT QUEUE_DELETION_REVISION REPAIRS SHARED_DEFINITIONS TRIGGER_ZONES WORKER_FAULTS
-        WORKER_NAME_RETURN
+        CALLEES EDITS_KEEP_SLOTS FOLLOW_UIDS LATE_SUCCESS LONGEST_SILENCE OLD_CLUSTER OLD_WORKERS ONCE_PER_NODE
+        OWN_HOSTS PAST_SLOTS PORTABLE_TEXT REPAIRS SHARED_DEFINITIONS WORKER_NAME_RETURN
     """,
     6: """
-        BACKFILLS_FOLLOW_EDITS BACKFILL_DURATIONS BACKUP_PROBLEMS CALL_HEADERS CALL_RETRIES DATED_CONFIGURATIONS
-        FILE_OWNERS GIVEN_PARAMS INTERRUPTIONS KEPT_CANCELLATIONS LATE_FOUNDER_HEALTH LEFT_OUT_RESULTS MERGED_JOIN_ENDS
-        ONE_OFF_RETRIES PATIENCE POOL_ORDER RECOVERY_RECORDS RESTORED_TOKENS RETURNING_JOBS REWINDS SCRIPT_NAMES
-        SILENT_ATTEMPTS SLICES_FOLLOW_WHERE STATE_COMPARISONS STUCK_CALLS UNKNOWN_RESTARTS UNNAMED_HOLDERS
+        BACKFILLS_FOLLOW_EDITS BACKFILL_DURATIONS CALL_RETRIES FILE_OWNERS GIVEN_PARAMS INTERRUPTIONS KEPT_CANCELLATIONS
+        LATE_FOUNDER_HEALTH LEFT_OUT_RESULTS MERGED_JOIN_ENDS ONE_OFF_RETRIES PATIENCE POOL_ORDER RECOVERY_RECORDS
+        RESTORED_TOKENS RETURNING_JOBS REWINDS SILENT_ATTEMPTS SLICES_FOLLOW_WHERE UNKNOWN_RESTARTS UNNAMED_HOLDERS
     """,
     7: """
-        CANCELLABLE_WAITS DECLARED_PARAMETERS DEFAULT_PART_LIMITS ENDED_NAMESPACES EXPIRING_TOKENS FILE_IDENTITIES
-        FILE_LINKS FILLED_DISKS FITTING_DEFAULTS FULL_DISK_PROBLEMS HTTP_RETRY_AFTER LOCK_WAITERS_TAKE_ROOM LOST_TIME
-        OWN_QUEUE_LIMITS RETURNING_TASKS SECRET_DEFAULTS STEP_VALUES TEAM_ALERTS UNKNOWN_TOKENS UNREPAIRED_FLOWS
-        URGENT_ITEMS WHOLE_FLOW_RETRIES WRAPPING_RANGES
+        CANCELLABLE_WAITS DECLARED_PARAMETERS ENDED_NAMESPACES FILE_LINKS FITTING_DEFAULTS FULL_DISK_PROBLEMS
+        HTTP_RETRY_AFTER LOCK_WAITERS_TAKE_ROOM LOST_TIME OWN_QUEUE_LIMITS RETURNING_TASKS SECRET_DEFAULTS STEP_VALUES
+        TEAM_ALERTS UNKNOWN_TOKENS UNREPAIRED_FLOWS URGENT_ITEMS WHOLE_FLOW_RETRIES
     """,
 }
 #: File -> its comparisons and constants that choose no rule. They ask whether one side can read the data of another.
@@ -60,13 +54,14 @@ COMPATIBILITY: dict[str, set[str]] = {
     "core/feature_level.py": {
         "(annotation, choice.value) in SINCE",
         "(needed := level_of(command)) <= state.level",
-        "LATE_FOUNDER_LEVEL",
         "LEVEL",
+        "SERVED_LEVEL",
+        "info.level < SERVED_LEVEL",
         "level_of_field(field) > 1",
         "level_of_field(field) > level",
         "member.info.level < level",
-        "member.info.level >= LATE_FOUNDER_LEVEL",
         "state.level >= LEVEL",
+        "state.level >= SERVED_LEVEL",
     },
     "core/placement/eligibility.py": {
         "member.info.level < LEVEL",
@@ -75,11 +70,12 @@ COMPATIBILITY: dict[str, set[str]] = {
     },
     "core/queries/runs/packed_runs.py": {"level_of_field(field) > 2"},
     "core/validation/members.py": {"info.level < 1"},
-    "daemon/http/newer_keys.py": {"level < since", "level < JOB_KEYS['shared_data'].since"},
+    "daemon/http/newer_keys.py": {"state.level < JOB_KEYS['shared_data'].since"},
     "formats/wire/snapshot_parts_reader.py": {"state.level > LEVEL"},
     "node/cluster_status.py": {"level < LEVEL"},
     "node/member_sessions.py": {"self._machine.state.level != self._level"},
     "node/state_machine.py": {
+        "feature_level.level_of(command) <= feature_level.SERVED_LEVEL",
         "info.level > feature_level.LEVEL",
         "level != before",
         "state.level > feature_level.LEVEL",
@@ -109,7 +105,7 @@ def sources() -> dict[str, ast.Module]:
 def is_level(node: ast.AST) -> bool:
     match node:
         case ast.Name(id=name) | ast.Attribute(attr=name):
-            return bool(_LEVEL.search(name)) and name not in ("log_level", "info_in_level")
+            return bool(_LEVEL.search(name)) and name not in ("log_level", "row_in_level")
         case ast.Subscript(slice=ast.Constant(value="level")) | ast.Call(args=[ast.Constant(value="level"), *_]):
             return True
         case ast.Call(func=ast.Name(id="int" | "min" | "max")) | ast.BinOp() | ast.NamedExpr():
@@ -178,6 +174,34 @@ def test_each_way_around_the_rules_is_found(source: str) -> None:
 
 def test_the_code_asks_for_each_rule_and_for_no_other() -> None:
     assert {asked_rule(node) for tree in sources().values() for node in ast.walk(tree)} - {""} == set(LEVELS)
+
+
+def modules_of_replay() -> set[str]:
+    """Return the files that `apply` and the reader of snapshots import, directly or not."""
+    found: set[str] = set()
+    todo = ["peercron.core.apply", "peercron.core.apply.raft_configuration", "peercron.formats.wire.snapshot"]
+    while todo:
+        stem = PACKAGE.parent / todo.pop().replace(".", "/")
+        for path in stem.with_suffix(".py"), stem / "__init__.py":
+            if path.is_file() and (name := path.relative_to(PACKAGE).as_posix()) not in found:
+                found.add(name)
+                for node in ast.parse(path.read_text()).body:
+                    if isinstance(node, ast.ImportFrom) and node.module:
+                        todo += [node.module, *(f"{node.module}.{each.name}" for each in node.names)]
+    return found
+
+
+def test_only_the_replay_asks_for_a_rule_that_each_served_level_has() -> None:
+    replay = modules_of_replay()
+    asked = {
+        (name, node.attr)
+        for name, tree in sources().items()
+        if name not in replay
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Attribute) and ast.unparse(node.value) == "rules" and node.attr in LEVELS
+    }
+    assert {(name, rule) for name, rule in asked if LEVELS[rule] <= SERVED_LEVEL} == set()
+    assert not [name for name in replay if name.startswith(("core/planner/planner", "views/", "node/", "daemon/"))]
 
 
 def test_each_rule_has_one_sentence() -> None:

@@ -1,4 +1,4 @@
-"""A majority of the founders is a working cluster. A late founder joins with this release or the previous one."""
+"""A majority is a working cluster, whoever is absent: a founder, or a member with an old release."""
 
 from __future__ import annotations
 
@@ -6,23 +6,25 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from peercron.core import rules
+from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.members import DrainMember
 from peercron.core.commands.message_queues import PutItem
-from peercron.core.commands.rewinds import RewindTime
-from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.runs import RunJob
 from peercron.core.commands.snapshot_restore import BeginRestore
 from peercron.core.commands.tokens import CreateToken, RevokeToken
-from peercron.core.feature_level import LEVEL
+from peercron.core.feature_level import LEVEL, SERVED_LEVEL
+from peercron.core.model.jobs import Definition
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.tokens import Scope
+from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.nodes.late_founders import real_problems
 from peercron.errors import NoLeader, Refused
 from peercron.formats.wire.codec import pack_proposal
 from peercron.node.first_token import FirstToken
 from peercron.node.late_founders import placeholder_proposals
 from tests.sim.nodes.clients import write
-from tests.sim.nodes.faultless_cluster import QuietCluster
-from tests.sim.nodes.previous_release import PREVIOUS, install_previous, install_this_version
+from tests.sim.nodes.faultless_cluster import EVERY_SECOND, QuietCluster
+from tests.sim.nodes.previous_release import PREVIOUS, command_for, install_previous, install_this_version
 from tests.upgrade.releases import WITH_WHEEL, Release
 
 # A killed node leaves coroutines that are never awaited.
@@ -36,15 +38,6 @@ PUT_ITEM = PutItem("default", "calls", b"1")
 @pytest.fixture(autouse=True)
 def _compare_states_after_each_entry(monkeypatch) -> None:
     monkeypatch.setattr("tests.sim.nodes.cluster.DIGEST_EVERY", 1)
-
-
-@pytest.fixture
-def without_placeholders(monkeypatch) -> Release:
-    """Return the last release that knows no placeholders, and let this version treat it as its previous release."""
-    (release,) = (each for each in WITH_WHEEL if each.name == "0.5.0")
-    for module in "core.feature_level", "node.late_founders":
-        monkeypatch.setattr(f"peercron.{module}.LATE_FOUNDER_LEVEL", release.level)
-    return release
 
 
 class Founding(QuietCluster):
@@ -107,8 +100,8 @@ def test_founders_of_two_releases_that_start_together_agree_on_the_older_level()
     scene.check_all_agree(PREVIOUS.level)
 
 
-def late_founder_of_the_previous_release(release: Release = PREVIOUS) -> Founding:
-    scene = Founding("n3", release=release)
+def late_founder_of_the_previous_release() -> Founding:
+    scene = Founding("n3")
     scene.ask(scene.first, write(PUT_ITEM))
     scene.late.halted = lambda *_: None  # such a node stays up, and says why it has stopped
     scene.late.switch_on()
@@ -125,64 +118,123 @@ def test_a_late_founder_of_the_previous_release_joins_and_its_upgrade_raises_the
 
 @pytest.mark.usefixtures("any_seed")
 def test_mutant_a_placeholder_with_the_newest_level_locks_that_founder_out() -> None:
-    with patch("peercron.node.late_founders.LATE_FOUNDER_LEVEL", LEVEL):
+    with patch("peercron.node.late_founders.SERVED_LEVEL", LEVEL):
         scene = late_founder_of_the_previous_release()
     assert "upgrade it" in scene.late.api.status()["halted"]
 
 
-def test_a_late_founder_that_knows_no_placeholders_keeps_the_same_state(without_placeholders) -> None:
-    late_founder_of_the_previous_release(without_placeholders).check_all_agree(without_placeholders.level)
-
-
-@pytest.mark.usefixtures("any_seed")
-def test_mutant_a_rule_for_placeholders_at_the_older_level_lets_that_founder_diverge(without_placeholders) -> None:
-    with patch.object(rules, "LATE_FOUNDER_HEALTH", rules.from_level(without_placeholders.level)):
-        scene = late_founder_of_the_previous_release(without_placeholders)
-    assert {finding.kind for finding in scene.cluster.findings} == {"state machine safety"}
-
-
 @pytest.mark.parametrize(("old", "new"), [("n1", "n2"), ("n2", "n1")])
-def test_a_mixed_majority_has_the_older_features_and_refuses_new_ones_at_once_with_the_address(
-    old, new, without_placeholders
-) -> None:
-    scene = Founding(old, release=without_placeholders)
-    host = scene.cluster.hosts[new]
-    scene.ask(host, write(PUT_ITEM))
-    for command in RewindTime(2, 1), BeginRestore("a" * 32, 1, 10, False, LEVEL):
-        began_s = scene.cluster.time.now_s
-        with pytest.raises(Refused, match=r"yet.*start the missing member at n3:7400"):
-            scene.ask(host, write(command))
-        assert scene.cluster.time.now_s < began_s + 0.6
-    scene.check_all_agree(without_placeholders.level)
-
-
-@pytest.mark.parametrize(("old", "new"), [("n1", "n2"), ("n2", "n1")])
-def test_a_majority_with_the_previous_release_agrees_on_the_placeholder_of_either_release(old, new) -> None:
+def test_a_majority_with_the_previous_release_reaches_its_level_and_refuses_newer_commands(old, new) -> None:
     scene = Founding(old)
     host = scene.cluster.hosts[new]
     scene.ask(host, write(PUT_ITEM))
-    level = host.api.state.level
-    assert level in (PREVIOUS.level - 1, PREVIOUS.level)
     with pytest.raises(Refused, match=r"yet.*start the missing member at n3:7400"):
         scene.ask(host, write(BeginRestore("a" * 32, 1, 10, False, LEVEL)))
-    scene.check_all_agree(level)
+    scene.check_all_agree(PREVIOUS.level)
     scene.late.switch_on()
     scene.check_all_agree(PREVIOUS.level)
 
 
-def test_the_upgrade_of_one_of_two_old_founders_raises_the_level(without_placeholders) -> None:
-    scene = Founding("n1", "n2", release=without_placeholders)
-    scene.upgrade(scene.first)
-    scene.check_all_agree(without_placeholders.level)
-
-
-def test_a_placeholder_of_the_previous_release_keeps_its_level_until_its_founder_joins() -> None:
+def test_the_first_upgraded_node_raises_the_level_of_a_placeholder_of_the_previous_release() -> None:
     scene = Founding("n1", "n2")
     scene.check_all_agree(PREVIOUS.level - 1)
     for host in scene.first, scene.second:
         scene.upgrade(host)
-    scene.check_all_agree(PREVIOUS.level - 1)
+        scene.check_all_agree(PREVIOUS.level)
     scene.late.switch_on()
+    scene.check_all_agree(LEVEL)
+
+
+def old_cluster(name: str) -> Founding:
+    """Return a cluster whose three members run this release."""
+    scene = Founding("n1", "n2", "n3", release=next(each for each in WITH_WHEEL if each.name == name))
+    scene.late.switch_on()
+    scene.run(3)
+    return scene
+
+
+def restart_upgraded(scene: Founding, *hosts) -> None:
+    for host in hosts:
+        host.kill()
+        install_this_version(host)
+    for host in hosts:
+        host.start()
+
+
+@pytest.mark.parametrize("release", ["0.5.0", "0.6.0"])
+def test_an_old_cluster_plans_and_serves_only_from_the_served_level_on_and_its_absent_member_can_return(
+    release,
+) -> None:
+    scene = old_cluster(release)
+    scene.ask(scene.first, write(command_for(scene.first, PutJob(EVERY_SECOND))))
+    scene.late.kill()
+    restart_upgraded(scene, scene.first, scene.second)
+    scene.until(lambda: scene.first.process.api and scene.first.node.sessions.is_open, 10, 0.01)
+    slots = scene.slots()
+    with pytest.raises(NoLeader, match="the cluster is starting: it waits a moment for"):
+        scene.ask(scene.first, lambda node: node.propose(PUT_ITEM, 0.2))
+    with pytest.raises(NoLeader, match="the cluster is starting"):
+        scene.ask(scene.first, lambda node: node.read_barrier(0.2))
+    assert [name for name, is_ok, _ in scene.first.api.ready() if not is_ok] == ["planning"]
+    assert (list(scene.slots()), scene.first.api.state.item_count) == (list(slots), 0)
+    scene.until(lambda: scene.first.api.state.level == SERVED_LEVEL, 10)
+    scene.ask(scene.first, write(PUT_ITEM))
+    scene.check_all_agree(SERVED_LEVEL)
+    assert len(scene.slots()) > len(slots)
+    install_this_version(scene.late)
+    scene.late.start()
+    scene.check_all_agree(LEVEL)
+    assert scene.late.node.sessions.is_open
+
+
+def test_a_node_of_the_previous_release_stays_when_the_level_rises_without_an_old_member() -> None:
+    scene = old_cluster("0.6.0")
+    scene.late.kill()
+    scene.second.kill()
+    install_previous(scene.second)
+    scene.second.start()
+    restart_upgraded(scene, scene.first)
+    scene.run(10)
+    scene.ask(scene.first, write(PUT_ITEM))
+    scene.check_all_agree(SERVED_LEVEL)
+
+
+def test_the_attempt_of_an_absent_old_member_is_not_given_up_before_its_time() -> None:
+    scene = old_cluster("0.6.0")
+    task = CommandTask(("work", "1000", "1000", "0", "1e9"))
+    job = Definition("long", ManualTrigger(), task, nodes=("n3",), lost_after_ms=60_000)
+    for command in PutJob(job), RunJob("default/long"):
+        scene.ask(scene.first, write(command_for(scene.first, command)))
+    scene.run(3)
+    scene.cut(scene.late, [scene.first, scene.second])
+    restart_upgraded(scene, scene.first, scene.second)
+    scene.run(15)
+    state = scene.first.api.state
+    assert (state.level, len(state.live_attempts["n3:7400"])) == (SERVED_LEVEL, 1)
+    scene.run(70)
+    assert not state.live_attempts.get("n3:7400")
+    assert scene.cluster.findings == []
+
+
+def test_a_running_old_member_is_refused_holds_no_level_down_and_joins_after_its_upgrade(caplog) -> None:
+    scene = old_cluster("0.6.0")
+    restart_upgraded(scene, scene.first, scene.second)
+    scene.run(20)
+    scene.ask(scene.first, write(PUT_ITEM))
+    reasons = {getattr(record, "reason", "") for record in caplog.records if record.msg == "rejected_by_member"}
+    assert reasons == {"n3 runs peercron 0.6.0, but 0.8.0 works only with 0.7.0 or newer; upgrade n3"}
+    scene.upgrade(scene.late)
+    scene.check_all_agree(LEVEL)
+
+
+def test_an_old_majority_goes_on_without_a_node_that_has_skipped_a_release() -> None:
+    scene = old_cluster("0.6.0")
+    restart_upgraded(scene, scene.late)
+    scene.run(20)
+    scene.ask(scene.first, write(command_for(scene.first, PUT_ITEM)))
+    assert (scene.first.api.state.level, scene.late.api.state.item_count) == (6, 0)
+    restart_upgraded(scene, scene.first, scene.second)
+    scene.run(5)
     scene.check_all_agree(LEVEL)
 
 
@@ -221,33 +273,15 @@ def test_a_placeholder_that_comes_after_its_founder_changes_nothing() -> None:
     assert scene.first.api.state.members == before
 
 
-def test_requests_wait_only_once_for_a_level_that_does_not_rise() -> None:
-    scene = Founding(second_name="n1")  # the cluster refuses one of the two sessions
-    scene.run(8)
-    (host,) = [host for host in scene.cluster.up if host.node.sessions.is_open]
-    put = write(PutKey("default", "k", b"1"))
-    assert scene.seconds_of(host, put) < 3
-    assert scene.seconds_of(host, put) < 0.5
-    assert host.api.state.level == 1
-
-
 def by_first(command):
     return lambda node: node.propose(command, 5.0, None, "first")
 
 
-def test_a_named_caller_is_audited_although_earlier_requests_have_waited_in_vain() -> None:
+def test_a_founder_whose_session_is_refused_holds_no_level_down() -> None:
     scene = Founding(second_name="n1")  # the cluster refuses one of the two sessions
     scene.run(8)
     (host,) = [host for host in scene.cluster.up if host.node.sessions.is_open]
-    scene.ask(host, write(PutKey("default", "k", b"1")))
-    drain = by_first(DrainMember(host.address))
-    with pytest.raises(NoLeader, match=r"waits for its founders.* start the missing member at "):
-        scene.ask(host, drain)
-    assert not host.api.state.drained
-    scene.late.switch_on()
-    scene.run(1)
-    assert host.api.state.level == 1
-    scene.ask(host, drain)
+    scene.ask(host, by_first(DrainMember(host.address)))
     assert [dict(event.facts)["by"] for event in host.api.state.event_log.audit.changes.last(9)] == ["first"]
 
 

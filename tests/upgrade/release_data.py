@@ -121,7 +121,8 @@ class Reopened:
             out = member.replica.step(self._now_s, 1_800_000_000_000)
             member.journal.flush()
             for to, message in (*out.early, *out.late):
-                self.members[to].inbox.append((member.id, unpack(pack(message))))
+                if to in self.members:
+                    self.members[to].inbox.append((member.id, unpack(pack(message))))
 
 
 def summary_of(state: ClusterState) -> dict[str, Any]:

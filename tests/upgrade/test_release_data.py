@@ -19,10 +19,10 @@ from peercron.core.commands import Command, Proposal
 from peercron.core.commands.external_triggers import EmitEvent
 from peercron.core.commands.jobs import PauseJob, PutJob
 from peercron.core.commands.locks import AcquireLock
-from peercron.core.commands.members import OpenSession
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.shared_state import PutKey
-from peercron.core.feature_level import LEVEL
+from peercron.core.feature_level import LEVEL, SERVED_LEVEL
 from peercron.core.model.jobs import Definition
 from peercron.core.model.locks import Claim
 from peercron.core.model.task_kinds import ClassTask
@@ -31,6 +31,7 @@ from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.reasons import first_code
 from peercron.formats.wire.codec import pack_proposal
 from peercron.formats.wire.snapshot import digest
+from peercron.node.late_founders import placeholder_proposals
 from tests.style.project_tools import ROOT
 from tests.upgrade.release_data import RELEASES, Fixture, Member, Reopened, summary_of
 
@@ -98,6 +99,30 @@ def upgrade(cluster: Reopened, member_id: str) -> None:
     propose(cluster, OpenSession(replace(member.info, level=LEVEL), session), member=member_id, session=session)
 
 
+def test_two_members_reach_a_served_level_although_the_third_never_returns(
+    fixture: Fixture, summary: dict[str, Any]
+) -> None:
+    with fixture.unpacked() as folders:
+        whole = Reopened(folders)
+        whole.run_until_applied()  # so that no entry is only in the log of the absent member
+        cluster = Reopened(folders[:2])
+        cluster.run_until_applied()
+        assert {digest(state) for state in cluster.states} == {summary["digest"]}
+        for member_id in cluster.members:
+            upgrade(cluster, member_id)
+        state = cluster.states[0]
+        for member_id, member in list(state.members.items()):
+            if member_id not in cluster.members and member.open:
+                propose(cluster, ExpireSession(member_id, member.session))
+        jobs, attempts = set(state.jobs), {key: dict(live) for key, live in state.live_attempts.items()}
+        cluster.leader.replica.propose([(0, pack_proposal(each)) for each in placeholder_proposals(state)])
+        cluster.run_until_applied()
+        assert (state.level, set(state.jobs), state.live_attempts) == (SERVED_LEVEL, jobs, attempts)
+        propose(cluster, PutItem("default", "upgraded", b"1"))
+        assert [len(state.items["default/upgraded"]) for state in cluster.states] == [1, 1]
+        assert len({digest(state) for state in cluster.states}) == 1
+
+
 @pytest.mark.parametrize("fixture", ["0.1.0"], indirect=True)
 def test_new_features_work_once_all_members_are_upgraded(cluster: Reopened, summary: dict[str, Any]) -> None:
     """The feature level rises when the last member is upgraded. Until then, commands of the new level are refused."""
@@ -158,4 +183,4 @@ def test_the_next_version_passes_these_tests() -> None:
     environment = {name: value for name, value in os.environ.items() if name != "PYTEST_ADDOPTS"}
     result = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout[-4_000:]
-    assert f"{4 * len(RELEASES) + 2} passed" in result.stdout
+    assert f"{5 * len(RELEASES) + 2} passed" in result.stdout

@@ -19,7 +19,7 @@ from peercron.core.commands import Command, Proposal
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.commands.workers import OpenWorkerSession
-from peercron.core.feature_level import info_in_level, level_of
+from peercron.core.feature_level import level_of, row_in_level
 from peercron.core.limits import UNCLAIMED_JOB_KEPT_MS
 from peercron.core.model.tokens import Scope
 from peercron.formats.wire.codec import pack_proposal
@@ -58,7 +58,7 @@ class Comparison:
         """
         level = self.release.level
         if isinstance(command, OpenSession | OpenWorkerSession):
-            known = info_in_level(command.info, level)
+            known = row_in_level(command.info, level)
             command = replace(command, info=replace(known, level=min(known.level, level)))
         if level_of(command) > level:
             return None

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.apply.attempts import end_as_lost
 from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.runs import advance, end
@@ -52,6 +53,14 @@ def go_on_after_lost_time(state: ClusterState, through_ms: int) -> None:
         for uid in changed:
             advance(state, uid)
         notify_followers(state)
+
+
+def go_on_after_damage(state: ClusterState, successes: dict[str, str], through_ms: int) -> None:
+    """Begin the lost time in a state that was saved from a damaged data directory of any release."""
+    # These fields need feature level 7. The node reaches it with its first session, before it has any peer.
+    state.lost_successes, state.lost_through_ms = successes, through_ms
+    if state.level in rules.REPAIRS:
+        go_on_after_lost_time(state, through_ms)
 
 
 def end_as_done(state: ClusterState, run: Run, success: str) -> None:

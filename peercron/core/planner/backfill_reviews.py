@@ -10,7 +10,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import BackfillRow
 from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.queries.slots.admission import waiting_backfills
-from peercron.core.reasons import coded, stored
+from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import day_of
 from peercron.core.schedule.job_slots import slots_of
 from peercron.core.schedule.moved_slots import CANNOT_MOVE
@@ -23,7 +23,7 @@ def review_of(state: ClusterState, row: BackfillRow) -> ReviewBackfill:
     job, left_out = state.jobs[row.job_uid], []
     for nth, slot_ms in enumerate(row.slots):
         if f"{row.id}-{nth}" in state.runs and (why := _why_left_out(state, job, slot_ms)):
-            left_out.append((nth, stored(state.level, why)))
+            left_out.append((nth, str(why)))
     return ReviewBackfill(row.id, row.edited_index, tuple(left_out))
 
 

@@ -20,7 +20,7 @@ from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.queries.jobs.pauses import paused_until_ms
 from peercron.core.queries.nodes.job_nodes import slice_nodes
 from peercron.core.queries.slots.slice_pauses import cluster_pause_after_ms, paused_entry
-from peercron.core.reasons import coded, stored
+from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, stands_for_all
 from peercron.core.schedule.slots import ScheduleError
@@ -161,7 +161,7 @@ def missing_slots(
             ]
             if len(slots) == GAP_SLOTS_MAX:
                 entries[0] = stands_for_all(entries[0], after_ms)
-            stored_entries = tuple([replace(entry, reason=stored(state.level, entry.reason)) for entry in entries])
+            stored_entries = tuple([replace(entry, reason=str(entry.reason)) for entry in entries])
             return RecordSlices(name, job.uid, stored_entries, listed[-1]), now_ms
         searched[name] = known._replace(through_ms=max(known.through_ms, now_ms))
         _, next_ms = own.next_after(max(after_ms, now_ms), SLOTS_PER_SEARCH)

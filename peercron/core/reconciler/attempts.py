@@ -107,8 +107,8 @@ def has_ended(state: ClusterState, member_id: str, run_id: str, token: int) -> b
 def can_give_back(state: ClusterState, member_id: str, run_id: str) -> bool:
     """Return whether a stopping member may give up its unstarted attempt of the run, without getting the run again.
 
-    Below feature level 4 the cluster cannot know that the member stops. But the next attempt avoids the member that has
-    lost the last one. Each member does this only once for a run, or two stopping members would use up its attempts.
+    The cluster may not know yet that the member stops. But the next attempt avoids the member that has lost the last
+    one. Each member does this only once for a run, or two stopping members would use up its attempts.
     """
     if node_of(state, member_id).stopping:
         return True

@@ -88,11 +88,6 @@ def _days_later(job: Job, at_ms: int, days: int) -> int:
     return int((local + timedelta(days=days)).timestamp()) * 1_000 + at_ms % 1_000
 
 
-def last_origin_ms(job: Job, calendars: Mapping[str, Rules], slots: Sequence[int]) -> int:
-    """Return the newest origin of the last of these slots, or 0 if there are none. Raises ScheduleError."""
-    return origins_of(job, calendars, slots[-1])[-1] if slots else 0
-
-
 def skipped_slots(
     job: Job, cursor: Cursor, calendars: Mapping[str, Rules], slots: Sequence[int]
 ) -> tuple[tuple[int, str], ...]:

@@ -97,8 +97,8 @@ class HistoryCopier:
         self._looks = self._final_look = 0
         #: The marks of the file before the last check that has read it and left nothing to do.
         self._read_marks: object = None
-        #: The members, the generation and the feature level as of the last check.
-        self._roster: tuple[list[tuple[str, int, bool, bool]], int, int] = [], 0, 0
+        #: The members and the generation as of the last check.
+        self._roster: tuple[list[tuple[str, int, bool, bool]], int] = [], 0
         #: (table, member, range, its rows) of each finished copy from another node's gap.
         self._copied: set[tuple[str, str, Range, int]] = set()
 
@@ -106,7 +106,7 @@ class HistoryCopier:
         """Fill the gaps, unless this check must be skipped after a failure."""
         state, history = self._node.state, self._node.history
         members = [(id_, member.session, member.open, id_ in state.drained) for id_, member in state.members.items()]
-        roster = members, state.generation, state.level
+        roster = members, state.generation
         history.copy_problem = copy_problem(self._node)
         self._looks += 1
         if roster != self._roster:

@@ -15,7 +15,6 @@ from contextlib import suppress
 from functools import partial
 
 from peercron.core.commands.merged_histories import RaiseGeneration
-from peercron.core.feature_level import objection
 from peercron.core.model.members import Member
 from peercron.daemon.background.history_pages import NotCopied, OtherHistories
 from peercron.errors import ProposalError, Refused
@@ -77,8 +76,7 @@ class HistoryMerger:
 
     async def _raise_generation(self, held: list[Fork]) -> None:
         command = RaiseGeneration(max(fork.generation for fork in held))
-        # If a member is too old for it, the copier asks again at the next feature level.
-        if command.above >= self._node.state.generation and not objection(self._node.state, command):
+        if command.above >= self._node.state.generation:
             await self._node.propose(command, TIMEOUT_S)
             log.warning("generation_raised", extra={"above": command.above})
 

@@ -8,8 +8,6 @@ const TIMEOUT_MS = 8000;
 const PASSING = [0, 502, 503, 504];
 /** Statuses of refusals that the cluster stores with the Idempotency-Key, so they also hold for the earlier tries. */
 const REFUSED = [409, 412, 422];
-/** Below this feature level the cluster ignores the Idempotency-Key: `IDEMPOTENCY_KEYS` in core/rules.py. */
-const KEYS_LEVEL = 2;
 const TRIES = 10;
 const PAUSE_MS = 1500;
 const RESPONSES_KEPT = 30;
@@ -202,7 +200,7 @@ export async function write(path, body, options = {}) {
   if (body !== undefined) headers["Content-Type"] = type;
   const content = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
   const since = String(lastIndex);
-  const honoursKeys = lastLevel >= KEYS_LEVEL;
+  const honoursKeys = lastLevel > 0;
   let mayBeDone = false;
   for (let tried = 1; ; tried++) {
     try {

@@ -25,10 +25,6 @@ class AssignmentSource(Protocol):
         """The state index of the facts."""
 
     @property
-    def level(self) -> int:
-        """The cluster's feature level."""
-
-    @property
     def now_ms(self) -> int:
         """The time for reports about attempts that have no process."""
 

@@ -198,7 +198,7 @@ OTHER_CLUSTER: Final = "other_cluster"
 SESSION_IN_USE: Final = "session_in_use"
 #: An administrator has removed the worker.
 REMOVED: Final = "removed"
-#: The cluster's feature level is too low for workers.
+#: The release of the worker is too old.
 UNSUPPORTED: Final = "unsupported"
 #: This voter cannot serve now: it knows no leader, is full, or is stopping.
 UNAVAILABLE: Final = "unavailable"

@@ -10,6 +10,7 @@ from typing import Any, Final, Protocol
 
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
+from peercron.core.feature_level import refusal_of_release
 from peercron.core.model.members import Role, Seat
 from peercron.core.queries.nodes.late_founders import joined_member
 from peercron.core.service_steps import Action, ServiceStep, advised, change_setting, remove
@@ -17,6 +18,7 @@ from peercron.errors import ProposalError, Refused
 from peercron.formats.service_steps import step_views
 from peercron.formats.wire.frames import Claim
 from peercron.node.data_dir import Identity, cluster_name, is_of_copy
+from peercron.node.late_founders import runs_old_release
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.membership import last_reports
 from peercron.node.membership.bootstrap import Member
@@ -179,7 +181,7 @@ class OwnMembership:
     def rejection(self, claim: Claim) -> tuple[str, str] | None:
         """Return (code, reason) if the peer must be rejected, or None if it may connect.
 
-        A peer is rejected if it was removed from the cluster, or if its data directory was replaced.
+        A peer is rejected if it was removed from the cluster, if its data directory was replaced, or if it is too old.
         """
         state = self._state()
         if claim.member in state.removed:
@@ -194,6 +196,8 @@ class OwnMembership:
                 seat.address if seat is not None else "",
                 replaces=name,
             )
+        if row is not None and runs_old_release(row, claim.session):
+            return "too_old", refusal_of_release(row.info)
         return None
 
     def session_of_copy(self, claim: Claim) -> int:

@@ -17,7 +17,7 @@ from peercron.core.limits import GAP_SLOTS_MAX, SLICE_SLOTS_SEARCHED_MAX, TIME_A
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.queries.slots.rewinds import has_run_early
-from peercron.core.reasons import coded, stored
+from peercron.core.reasons import coded
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.reconciler.slice_mode import LocalNode, SlicePlan, StartSlot, decide, local_ineligibility, plan_of
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, stands_for_all
@@ -382,8 +382,7 @@ class SliceRunner:
             else:
                 first_of_many = n == 0 and len(slots) == GAP_SLOTS_MAX
                 entry = stands_for_all(decision, after_ms) if first_of_many else decision
-                reason = stored(self._machine.state.level, entry.reason)
-                self._journal.end(uid, replace(entry, reason=reason))
+                self._journal.end(uid, replace(entry, reason=str(entry.reason)))
         return starts
 
     def _launch(self, plan: SlicePlan, start: StartSlot, now_s: float) -> None:

@@ -1,6 +1,6 @@
 """Passes the heartbeats of this voter's workers to the leader in batches, and the confirmations back.
 
-These messages between members are no log entries. They exist only where workers do, so from feature level 4 on.
+These messages between members are no log entries.
 """
 
 from __future__ import annotations

@@ -14,7 +14,6 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import Command
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import ExpireSession, SetProcesses, StopSession
-from peercron.core.commands.older_levels import health_for_level
 from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptStarted, ExtendAttempt
 from peercron.core.commands.workers import WorkerReport
 from peercron.core.limits import (
@@ -161,7 +160,7 @@ def _check_health(state: ClusterState, worker: Worker, command: ReportHealth) ->
         return _invalid(state, "a worker can report only its own health")
     if len(command.reports) > HEALTH_REPORTS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_reports", HEALTH_REPORTS_MAX)
-    news = [each for each in health_for_level(command, state.level).reports if _is_news(state, worker, each)]
+    news = [each for each in command.reports if _is_news(state, worker, each)]
     reports = tuple([_within_limits(each) for each in news])
     return WorkerReport(worker_id, worker.session, replace(command, reports=reports)) if news else Done(state.index, 0)
 

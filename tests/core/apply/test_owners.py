@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from peercron.core.commands.older_levels import command_for_level
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, PauseJob, PutJob, StageJobs
-from peercron.core.commands.older_levels import command_for_level
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.job_statuses import JobStatus, Pause
 from peercron.core.model.jobs import Definition

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from peercron.core.commands.older_levels import command_for_level
 
 from peercron.core.commands.jobs import PutJob
-from peercron.core.commands.older_levels import command_for_level
 from peercron.core.feature_level import level_of
 from peercron.core.model.jobs import Definition
 from peercron.core.model.script_names import name_of_copy

@@ -7,9 +7,9 @@ from itertools import islice
 from random import Random
 
 import pytest
+from peercron.core.commands.older_levels import command_for_level
 
 from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob, StageJobs
-from peercron.core.commands.older_levels import command_for_level
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.schedule import cron

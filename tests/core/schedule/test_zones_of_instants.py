@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
+from peercron.core.commands.older_levels import command_for_level
 
 from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob, ResumeJob, StageJobs
-from peercron.core.commands.older_levels import command_for_level
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Move

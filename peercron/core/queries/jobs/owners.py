@@ -6,16 +6,17 @@ from collections.abc import Callable, Iterator, Mapping
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
-from peercron.core.commands.older_levels import without_wraps
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.resources import NOUNS, Resource, resource_key
 from peercron.core.model.script_names import without_script_name
+from peercron.core.model.triggers import CronTrigger
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.file_pauses import pause_after_file, present_pause
 from peercron.core.queries.jobs.resources import owner_of, present_resource
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
+from peercron.core.schedule.cron import unwrapped
 
 
 def pruned_owners(command: ApplyJobs) -> set[str]:
@@ -49,8 +50,19 @@ def overwrites(job: Job, definition: Definition) -> bool:
     if owner in ("", definition.owner):
         return False
     tasks = (definition.task, without_script_name(definition.task))  # release 0.5.0 has stored no name
-    forms = (definition, without_wraps(definition))  # level 6 has stored a range that wraps around as a list
+    forms = (definition, _without_wraps(definition))  # level 6 has stored a range that wraps around as a list
     return all(replace(each, owner=owner, task=task) != job.definition for each in forms for task in tasks)
+
+
+def _without_wraps(definition: Definition) -> Definition:
+    """Return the definition with a list for each range that wraps around."""
+    if not isinstance(trigger := definition.trigger, CronTrigger):
+        return definition
+    expressions = tuple(map(unwrapped, trigger.expressions))
+    if expressions == trigger.expressions:
+        return definition
+    first, *more = dict.fromkeys(expressions)
+    return replace(definition, trigger=replace(trigger, expression=first, more=tuple(more)))
 
 
 def changes_more_than_owner(

@@ -18,7 +18,6 @@ from peercron.core.validation.namespaces import flaw_of_namespace
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import node_of
-from peercron.daemon.http.newer_keys import refuse_newer_keys
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.rights import visible_namespaces
 from peercron.errors import Refused
@@ -67,7 +66,7 @@ async def put_namespace(request: web.Request, body: api.NamespaceBody) -> api.Na
     )
     if flaw := flaw_of_namespace(changed_namespace(node_of(request).state, command)):  # keeps long lists out of the log
         raise Refused("invalid", words(flaw))
-    refuse_newer_keys(state := await fresh_state(request), command)
+    state = await fresh_state(request)
     # For a repeated request, the state already has the new settings, so there is nothing to compare for the notes.
     is_repeated = await was_committed_before(request)
     notes = [] if is_repeated else notes_on_namespace(state, changed_namespace(state, command))
@@ -99,7 +98,6 @@ async def delete_namespace(request: web.Request, query: api.DeleteNamespaceQuery
 
 async def _purge(request: web.Request, name: str) -> None:
     node, command = node_of(request), PurgeNamespace(name)
-    refuse_newer_keys(node.state, command)
     jobs = sorted(node.state.jobs[uid].key for uid in uids_in(node.state, [name]))
     if not (await commit(request, command)).value:
         return

@@ -9,15 +9,12 @@ from aiohttp import web
 from peercron.core.apply.ledger import entries_kept
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.rewinds import RewindTime
-from peercron.core.feature_level import objection, with_missing_members
 from peercron.core.model.rewinds import Rewind
 from peercron.core.queries.slots.rewinds import rewound_slots
-from peercron.core.reasons import words
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.request_parameters import fresh_state
-from peercron.errors import Refused
 from peercron.formats.api import rewinds as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.node.cooperative_iteration import iterate_cooperatively
@@ -46,8 +43,6 @@ def _needed(request: web.Request) -> Rewind:
     node = node_of(request)
     ahead_ms = node.status().get("time_ahead_ms", 0)
     from_ms = node.state.now_ms if ahead_ms else max(node.state.now_ms, request.app[CLOCK].wall_ms())
-    if ahead_ms and (reason := objection(node.state, RewindTime(from_ms, from_ms - ahead_ms), name="a rewind")):
-        raise Refused("unsupported", with_missing_members(node.state, words(reason)))
     return Rewind(from_ms, from_ms - ahead_ms)
 
 

@@ -18,7 +18,6 @@ from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.group_rights import group_rights
 from peercron.daemon.http.interfaces import CERTIFICATES, CLOCK, node_of
-from peercron.daemon.http.newer_keys import refuse_newer_keys
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import tokens as api
@@ -63,8 +62,6 @@ async def create_token(request: web.Request, body: api.AddTokenBody) -> api.Toke
     )
     if not node_of(request).access().required and not _is_shown(request, command.digest) and not is_root(request):
         raise ConfigError([Problem("digest", FIRST_TOKEN)])
-    if confined:
-        refuse_newer_keys(await fresh_state(request), command)
     made = await _create(request, command, token)
     return made | {"notes": notes} if (notes := notes_on_token(node_of(request).state, confined)) else made
 

@@ -15,7 +15,6 @@ from peercron.core.queries.pools.queues import pool_queue
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import node_of
-from peercron.daemon.http.newer_keys import refuse_newer_keys
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.rights import rights_of
@@ -60,8 +59,6 @@ async def put_pool(request: web.Request, body: api.PoolBody) -> api.Pool:
         raise ConfigError([Problem("size", f"must be {api.SIZE_FORM}")])
     rate = None if body.rate is None else parse_rate(body.rate)
     command = SetPool(name, body.size or 0, expected_existence(request, "pool"), rate, keeps_size=body.size is None)
-    if rate is not None:
-        refuse_newer_keys(await fresh_state(request), command)
     done = await commit(request, command)
     if name in (state := node_of(request).state).pools:
         return pool_view(state, name, rights_of(request))
