@@ -92,7 +92,7 @@ def test_a_pattern_is_compiled_at_its_first_use():
 
 
 def test_every_class_and_pattern_of_peercron_compiles():
-    optional = ("peercron.contrib", "peercron.apscheduler", "peercron.testing")
+    optional = ("peercron.contrib", "peercron.testing")
     names = [each.name for each in walk_packages(peercron.__path__, "peercron.", onerror=lambda _: None)]
     patterns = classes = 0
     for name in names:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import json
-import threading
 from datetime import date, datetime, timedelta
 from operator import attrgetter
 from typing import Any, Final
@@ -18,14 +17,12 @@ PARAM: Final = "call"
 START, END = "start", "end"
 #: A value without a JSON type, such as a datetime, is encoded as a JSON object with these two keys.
 TYPE, VALUE = "$type", "value"
-#: Set in the process of a run once the function is called. Before that, its module may add jobs while it is imported.
-called: Final = threading.Event()
 
 
 class FunctionCall(Job):
     """Calls the function that the param `call` names."""
 
-    abstract = True  # not a job itself: each job of a scheduler uses this class, with a param `call` of its own
+    abstract = True  # not a job itself: each stored job uses this class, with a param `call` of its own
 
     def run(self, ctx: PlainRunContext) -> None:
         """Import the function, and call it with its arguments. If it returns a coroutine, run that to completion.
@@ -37,7 +34,6 @@ class FunctionCall(Job):
             return
         call = json.loads(ctx.params[PARAM], object_hook=_restore)
         function = _find(call["function"])
-        called.set()
         returned = function(*call["args"], **call["kwargs"])
         if inspect.iscoroutine(returned):
             import asyncio

@@ -5,7 +5,7 @@
     node.json    the `NodeRecord`; locked for as long as its URLs may be used
     node.stderr  the node's standard error
 
-The kernel releases a lock however its process ends. No name ends with ".lock": release 0.3.0 claims addresses so.
+The kernel releases a lock however its process ends.
 """
 
 from __future__ import annotations

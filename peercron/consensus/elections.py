@@ -145,10 +145,7 @@ class Elections:
             kernel.campaign_by(kernel.now_s)
 
     def _on_offer(self, peer: str, message: Message) -> None:
-        """Handle a pre-vote that a peer offers without being asked.
-
-        Members that run peercron 0.2.0 neither send nor count such offers.
-        """
+        """Handle a pre-vote that a peer offers without being asked."""
         kernel = self._kernel
         if not all(isinstance(message.get(name), int) for name in ("term", "last_log_index", "last_log_term")):
             return

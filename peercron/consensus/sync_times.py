@@ -1,7 +1,7 @@
 """Sync times: whether this member syncs its journal slowly, and which peers do much better.
 
 A member reports its times only while they are long, so healthy disks cause no message. A peer without a report counts
-as fast. That includes peers up to release 0.5.0, which ignore reports and never hand leadership back.
+as fast.
 """
 
 from __future__ import annotations

@@ -136,7 +136,7 @@ class JobModules:
             changed_s=SystemClock().monotonic() - (SystemClock().wall_ms() / 1_000 - _last_change()),
         )
 
-    def describe(self, name: str, keys: Sequence[str], *, has_parameters: bool = False) -> dict[str, Any]:
+    def describe(self, name: str, keys: Sequence[str]) -> dict[str, Any]:
         """Return the fields of `execution.interfaces.ImportedModule`. `keys` are the keys of a job in jobs.toml."""
         if name in self._problems:
             return {"module": name, **self._problems[name]}
@@ -146,8 +146,6 @@ class JobModules:
             document = class_loader.document_of(module, name, keys, failed=failed, runs_here=self._runs_here)
         except Exception as error:  # noqa: BLE001 - an attribute of a job may be code of the application
             return {"module": name, **class_loader.import_problem(error)}
-        if not has_parameters:
-            document.pop("parameters", None)
         return {"module": name, "document": document}
 
     def find(self, target: str) -> type[Job] | None:

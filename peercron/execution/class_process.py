@@ -50,6 +50,7 @@ from peercron.execution.job_classes.process_state import ProcessState
 from peercron.execution.job_classes.term_signal import TermSignal, keep_term_from_children
 from peercron.execution.job_classes.thread_locals import watch_thread_locals
 from peercron.execution.job_classes.work import result_of
+from peercron.execution.reasons import NOT_AN_APPLICATION
 from peercron.jobs import class_loader
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.context import RunContext
@@ -177,8 +178,7 @@ def _wait_again(code: int, shepherd: ShepherdSocket, own: ProcessExit) -> dict[s
 
 def _exit(code: int, work: dict[str, Any], shepherd: ShepherdSocket, own: ProcessExit) -> NoReturn:
     """Exit after this work."""
-    # Without `grace_s`, the work is a scan or comes from an older node, whose shepherd would not kill a slow exit.
-    if "grace_s" not in work:
+    if "grace_s" not in work:  # a scan
         exit_at_once(code)
     shepherd.send(ended=code & 0xFF)
     if own.term.has_come:  # the attempt counts as not done, so its threads must not go on with the work
@@ -315,16 +315,16 @@ def _do_work(assignment: dict[str, Any], shepherd: ShepherdSocket, term: TermSig
         sys.stderr.write("\n  ".join(["searched in:", *sys.path]) + "\n")
         shepherd.send(absent=str(error))
         return FAILED
-    loop = asyncio.new_event_loop()
     if job.in_process is True:
-        return loop.run_until_complete(_run_in_application(work, shepherd))
+        shepherd.send(absent=NOT_AN_APPLICATION)
+        return FAILED
+    loop = asyncio.new_event_loop()
     return _run_in_loop(job, work, shepherd, loop, FunctionThreads(loop, term or TermSignal()))
 
 
 def _scan(work: dict[str, Any], shepherd: ShepherdSocket) -> None:
     """Write a file for the node, with the jobs that each module defines. See `interfaces.ImportedModule`."""
-    asked = work.get("remarks", False), work.get("parameters", False)
-    text = json.dumps([{"module": module, **_import_jobs(module, *asked)} for module in work["scan"]]).encode()
+    text = json.dumps([{"module": module, **_import_jobs(module)} for module in work["scan"]]).encode()
     if len(text) > IMPORT_BYTES_MAX:
         shepherd.send(failed=f"the job definitions take {len(text)} bytes; at most {IMPORT_BYTES_MAX} are allowed")
         sys.exit(FAILED)
@@ -332,16 +332,13 @@ def _scan(work: dict[str, Any], shepherd: ShepherdSocket) -> None:
         file.write(text)
 
 
-def _import_jobs(module: str, has_remarks: bool = True, has_parameters: bool = True) -> dict[str, Any]:
-    """Import a module, and return {"document": its jobs}. An older node refuses the keys that it does not ask for.
+def _import_jobs(module: str) -> dict[str, Any]:
+    """Import a module, and return {"document": its jobs}.
 
     If that fails, return a dict with the key "problem", and for some errors also "traceback".
     """
     try:
-        document = class_loader.document(module)
-        unknown: tuple[str, ...] = () if has_remarks else ("warnings", "outside")
-        unknown += () if has_parameters else ("parameters",)
-        return {"document": {key: value for key, value in document.items() if key not in unknown}}
+        return {"document": class_loader.document(module)}
     except (Exception, SystemExit) as error:  # noqa: BLE001 - whatever the module raised is why it failed
         return class_loader.import_problem(error)
 
@@ -408,26 +405,6 @@ async def _perform(
             raise
     exit_if_forked(pid, None)
     return returned
-
-
-async def _run_in_application(work: dict[str, Any], shepherd: ShepherdSocket) -> int:
-    # Import this only for jobs that run in an application, so that other jobs start faster.
-    from peercron.execution.application_calls import NoApplication, call_application
-
-    try:
-        end = await call_application(work.get("application", ""), work, lambda: shepherd.send(begun=True))
-    except NoApplication as error:
-        shepherd.send(absent=str(error))
-        return FAILED
-    if "failed" in end:
-        sys.stderr.write(end["traceback"])
-        shepherd.send(failed=end["failed"])
-        return FAILED
-    if "cancelled" in end:
-        return CANCELLED
-    if "results" in work:
-        shepherd.send(result=end["result"], dropped=end["dropped"])
-    return 0
 
 
 async def _close(client: ClusterClient) -> None:

@@ -130,7 +130,7 @@ class Call(int, Generic[R]):
         name, status, error = f"call {self} of {self._queue.removeprefix('default/')}", view["status"], view["error"]
         if status in PENDING:
             why = f"; its last attempt failed: {error}" if error else ""
-            if first := view.get("behind"):  # an older node does not send it
+            if first := view.get("behind"):
                 why = f"; it waits behind call {first} in its group {view['group']!r}"
             elif reason := view.get("reason"):
                 why = f": {reason}{why}"

@@ -47,9 +47,7 @@ def test_a_note_shows_only_the_steps_that_its_node_sends(
     assert commands(shell.ok("status")) == shown
 
 
-def test_a_lost_member_gets_its_restart_from_a_node_of_each_release(
-    shell: Shell, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_lost_member_gets_the_steps_that_the_node_states(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     shell.node_does(shell.node.do(OpenSession(MemberInfo("id-n2", "n2", "n2:7400", "n2:8400", "", level=LEVEL), 1)))
     shell.node_does(shell.node.do(ExpireSession("id-n2", 1)))
     set_status(shell, monkeypatch)
@@ -60,8 +58,6 @@ def test_a_lost_member_gets_its_restart_from_a_node_of_each_release(
     assert (group["steps"], commands(shell.ok("status"))) == ([{"action": "restart"}], [RESTART])
     group["steps"] = []
     assert commands(shell.ok("status")) == []
-    del group["steps"]
-    assert commands(shell.ok("status")) == [RESTART]
 
 
 def test_an_error_changes_a_setting_only_if_it_says_whose(capsys: pytest.CaptureFixture[str]) -> None:

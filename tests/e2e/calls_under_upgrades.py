@@ -1,9 +1,9 @@
-"""Makes calls while the node of an application is killed, replaced, and upgraded from 0.6.0.
+"""Makes calls while the node of an application is killed, replaced, and upgraded from the last release.
 
     python -m tests.e2e.calls_under_upgrades --calls 10000 --faults 40 --seed 1
 
 Two callers of each release share the calls. The upgrade comes in the middle third of the faults; after it, a process
-of 0.6.0 serves beside the new one now and then. The exit status is 0 if each acknowledged call has run and has given
+of that release serves beside the new one now and then. The exit status is 0 if each acknowledged call has run and has given
 its result, no call was put twice, and no refused call has run.
 """
 
@@ -25,7 +25,7 @@ from peercron.client.node_directory import DEFAULT_FOLDER
 from tests.e2e.applications import PATIENCE_S, ROOT, App, free_addresses, until
 from tests.upgrade.releases import WITH_WHEEL
 
-(OLD,) = (release for release in WITH_WHEEL if release.name == "0.6.0")
+OLD = WITH_WHEEL[-1]
 PROGRAM = (sys.executable, "-m", "counted_calls")
 CALLERS = 4
 FAULTS = ("kill the node", "kill the node", "replace the node", "kill the application")
@@ -76,7 +76,7 @@ class Host:
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             return
-        if fault == "serve with 0.6.0 too":
+        if fault == "serve with the old release too":
             self.serve(old=True)
             return
         earlier, self.servers = self.servers, []
@@ -120,7 +120,7 @@ def run(folder: Path, *, calls: int, faults: int, seed: int) -> tuple[list[str],
         callers = [host.start("call", str(n), str(calls), str(CALLERS), old=n % 2 == 0) for n in range(CALLERS)]
         for index, moment in enumerate(sorted(chance.sample(range(1, calls * 9 // 10), faults))):
             until(lambda moment=moment: host.events.made() >= moment, f"{moment} calls")
-            choices = (*FAULTS, *["serve with 0.6.0 too"] * (host.is_upgraded and len(host.servers) == 1))
+            choices = (*FAULTS, *["serve with the old release too"] * (host.is_upgraded and len(host.servers) == 1))
             fault = "upgrade" if index == upgrade else choices[-1] if index == upgrade + 1 else chance.choice(choices)
             host.suffer(fault)
             suffered[fault] += 1

@@ -1,4 +1,4 @@
-"""The application of `calls_under_upgrades`, which runs with this release and with 0.6.0.
+"""The application of `calls_under_upgrades`, which runs with this release and with the last one.
 
     python -m counted_calls serve PEER LOG_LEVEL
     python -m counted_calls call FIRST END STEP

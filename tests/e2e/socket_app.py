@@ -1,4 +1,4 @@
-"""An application with calls and a scheduler: `python FILE FOLDER PEER [command]`. Release 0.6.0 can run it too.
+"""An application with calls and a scheduler: `python FILE FOLDER PEER [command]`. The last release runs it too.
 
 It prints what has worked, and ends when its standard input does. As a command, it only makes calls.
 """

@@ -1,4 +1,4 @@
-"""The programs on the pages for Python, Django and FastAPI work as written, and so do those of release 0.3.0."""
+"""The programs on the pages for Python, Django and FastAPI work as written."""
 
 from __future__ import annotations
 
@@ -26,26 +26,8 @@ from tests.style.shown_output import is_shown
 
 START_S = 120.0
 STOP_S = 60.0
-OLD = "tests/upgrade/documented_programs/0.3.0"
 #: On a busy machine, Uvicorn would kill workers that start slowly.
 PATIENT = ("--timeout-worker-healthcheck", "120")
-#: The pool that an example needs, and a job whose calls end only if four of them run at once.
-MORE_JOBS = """
-import pathlib, time
-HERE = pathlib.Path(__file__).parent
-
-class Pool:
-    async def fetch(self, query):
-        (HERE / "fetched").touch()
-
-app.state.pool = Pool()
-
-@peercron.job
-def meet(number: int):
-    (HERE / f"{number}.met").touch()
-    while len(list(HERE.glob("*.met"))) < 4:
-        time.sleep(0.05)
-"""
 pytestmark = pytest.mark.timeout(300)
 
 
@@ -174,33 +156,17 @@ def test_the_django_project_runs_its_jobs_and_tests(application, tmp_path: Path)
     assert "To: ann@shop.example" in mail.read_text()
 
 
-def test_the_django_project_of_0_3_0_works_unchanged(application, tmp_path: Path) -> None:
-    project = application(f"{OLD}/django.md")
-    (tmp_path / "mysite" / "urls.py").write_text(
-        "from django.urls import path\nfrom shop.views import register\nurlpatterns = [path('register', register)]\n"
-    )
-    project.run("django", "migrate")
-    assert "Ran 1 test" in project.run("django", "test", "--pythonpath", ".")
-    with project.server("gunicorn", "--preload", "--bind", f"127.0.0.1:{project.port}"):
-        wait_for(lambda: project.jobs() == {"delete-expired-sessions", "send-welcome"}, "the jobs", START_S)
-        assert project.request("/register?name=ann&email=ann@shop.example") == 201
-        project.output("send-welcome")
-    (mail,) = tmp_path.glob("mails/*")
-    assert "To: ann@shop.example" in mail.read_text()
-
-
-@pytest.mark.parametrize(("folder", "loop"), [("docs", "asyncio"), ("docs", "uvloop"), (OLD, "asyncio")])
-def test_the_fastapi_application_runs_its_jobs_and_tests(application, folder: str, loop: str) -> None:
-    shop = application(f"{folder}/fastapi.md")
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_the_fastapi_application_runs_its_jobs_and_tests(application, loop: str) -> None:
+    shop = application("docs/fastapi.md")
     assert "2 passed" in shop.run("pytest", "-q", "-p", "no:cacheprovider")
     with shop.server("uvicorn", "--port", str(shop.port), "--loop", loop, *PATIENT):
         wait_for(lambda: shop.jobs() == {"refresh-prices", "send-receipt"}, "the jobs", START_S)
         assert shop.request("/orders/7", "POST") == 200
         assert shop.output("send-receipt") == "1 receipts for order 7\n"
-        if folder == "docs":
-            wait_for(lambda: "in refresh_prices\n    raise RuntimeError(" in shop.log, "the traceback", START_S)
-            (shown,) = code_blocks(shop.page, "text")
-            assert is_shown(shop.log, f"...\n{shown.text}...\n"), shop.log
+        wait_for(lambda: "in refresh_prices\n    raise RuntimeError(" in shop.log, "the traceback", START_S)
+        (shown,) = code_blocks(shop.page, "text")
+        assert is_shown(shop.log, f"...\n{shown.text}...\n"), shop.log
 
 
 def test_ten_lines_lead_from_pip_install_to_a_traceback_in_the_log(application) -> None:
@@ -225,27 +191,8 @@ def test_a_call_right_after_the_start_returns_its_result(application) -> None:
     assert app.log.endswith("to ann@shop.example: Hello\n5 characters sent\n")
 
 
-def test_the_first_program_of_0_3_0_works_unchanged_and_makes_four_calls_at_once(application) -> None:
-    app = application(f"{OLD}/python.md")
-    (in_process,) = [block.text for block in code_blocks(app.page) if "in_process=True" in block.text]
-    (app.folder / "app.py").write_text(code_blocks(app.page)[0].text + in_process + MORE_JOBS)
-    with app.process("-m", "uvicorn", "app:app", "--workers", "4", "--port", str(app.port), *PATIENT):
-        wait_for(lambda: app.jobs() == {"expire-carts", "refresh", "meet"}, "the jobs", START_S)
-        assert app.cluster.jobs.run("expire-carts", wait="1m")["state"] == "succeeded"
-        wait_for((app.folder / "fetched").exists, "the job that uses the application's pool", START_S)
-        for number in range(4):
-            app.cluster.queue("meet").put({"number": number})
-        wait_for(lambda: [run["state"] for run in app.cluster.jobs.runs("meet")] == ["succeeded"] * 4, "all", START_S)
-
-
-@pytest.mark.parametrize(
-    ("pages", "classes", "functions"),
-    [
-        (("docs/python-tests.md", "docs/python.md"), "search_jobs", "report_jobs"),
-        ((f"{OLD}/python.md",), "shop_jobs", "mail_jobs"),
-    ],
-)
-def test_the_clients_of_the_python_pages_use_jobs_on_a_plain_node(application, pages, classes, functions) -> None:
+def test_the_clients_of_the_python_pages_use_jobs_on_a_plain_node(application) -> None:
+    pages, classes, functions = ("docs/python-tests.md", "docs/python.md"), "search_jobs", "report_jobs"
     *_, app = [application(page) for page in pages]
     assert "2 passed" in app.run("pytest", "-q", "-p", "no:cacheprovider", "test_shop_jobs.py")
     app.environ["PEERCRON_PEERS"] = app.environ["PEERCRON_PEERS"].partition(",")[0]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import socket
-import subprocess
 import sys
 import urllib.request
 from contextlib import suppress
@@ -199,31 +198,6 @@ def test_the_node_survives_a_reload_of_its_server_and_no_server_hangs(server, ap
     assert app.has_node, "it waits for a successor"
     until(lambda: not app.has_node, "the end of the node")
     assert "Traceback" not in app.log
-
-
-def test_a_program_of_apscheduler_runs_on_the_cluster_until_ctrl_c(tmp_path: Path) -> None:
-    command = [sys.executable, "-u", "-m", "tests.e2e.apscheduler_app", free_addresses()[0], str(tmp_path)]
-    # If a shell started the tests in the background, they ignore Ctrl-C, and the program would inherit that.
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)
-    try:
-        program = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    finally:
-        signal.signal(signal.SIGINT, before)
-    assert program.stdout is not None
-    try:
-        expected, seen = {"interval ran", "cron ran", "date ran"}, []
-        for line in program.stdout:
-            seen.append(line.strip())
-            if expected.issubset(seen):
-                break
-        program.send_signal(signal.SIGINT)
-        assert program.wait(STOP_S) == 0, seen
-        assert set(program.stdout.read().splitlines()) <= expected, "the program must print no error when it ends"
-        (advice,) = [line for line in seen if "peercron.contrib.apscheduler replaces it" in line]
-        assert {line for line in seen if "cluster_founded" not in line} == expected | {advice}
-    finally:
-        program.kill()
-        program.communicate()
 
 
 def test_a_probe_gets_the_environment_of_the_newest_process(app) -> None:

@@ -133,29 +133,3 @@ def put(cluster: Connection, key: str) -> bool:
     with suppress(PeercronError):
         return bool(cluster.request("PUT", f"/v1/state/default/{key}", 1, again=True))
     return False
-
-
-def test_a_rolling_upgrade_beside_processes_of_the_old_release_loses_no_write(app) -> None:
-    old = app.start_old(4)
-    with app.writes() as acknowledged:
-        app.attached()
-        assert app.call("beside the old") == 0
-        for process in (old[1], old[0], old[3], old[2]):
-            assert app.retired() == []
-            process.terminate()
-            assert process.wait(60) == 0
-            count = len(acknowledged)
-            until(lambda: len(acknowledged) > count + 2, "further writes")  # noqa: B023 - it is called at once
-        until(lambda: len(app.retired()) == 3, "the end of the migration")
-    assert app.missing(acknowledged) == []
-    until(lambda: app.roles() == ["voter"], "one member")
-    app.wait_for_slots()
-    until(lambda: "beside the old in shop" in app.calls, "the call")
-    (node,) = app.nodes()
-    assert not any(b"--join" in open_cmdline(each.pid) for each in descendants(node))
-
-
-def open_cmdline(pid: int) -> bytes:
-    with suppress(OSError), open(f"/proc/{pid}/cmdline", "rb") as file:
-        return file.read()
-    return b""

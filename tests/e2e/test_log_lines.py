@@ -36,8 +36,8 @@ def test_the_output_of_a_worker(tmp_path, monkeypatch):
         assert logs(fleet.cluster.nodes[2], run_id, "--lines", "38") == (5, "")
 
 
-def test_the_output_of_a_shard_on_a_node_of_release_0_3_0(tmp_path):
-    with zipfile.ZipFile(next(each.wheel for each in WITH_WHEEL if each.name == "0.3.0")) as wheel:
+def test_the_output_of_a_shard_on_a_node_of_the_last_release(tmp_path):
+    with zipfile.ZipFile(WITH_WHEEL[-1].wheel) as wheel:
         wheel.extractall(tmp_path / "old")
     cluster = Cluster(tmp_path, size=2)
     old, new = cluster.nodes

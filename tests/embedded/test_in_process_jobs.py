@@ -157,15 +157,12 @@ def kinds_sent_to(host):
     return kinds
 
 
-@pytest.mark.parametrize("cause", ["", "a rate", "many attempts", "a node of 0.6.0", "a full disk"])
+@pytest.mark.parametrize("cause", ["", "a rate", "many attempts", "a full disk"])
 async def test_a_short_run_sends_only_its_end_unless_its_start_needs_a_message(host, monkeypatch, cause):
     await host.attach()
     kinds = kinds_sent_to(host)
     if cause == "many attempts":
         monkeypatch.setattr(attempts, "MARKED_MAX", 0)
-    elif cause == "a node of 0.6.0":
-        encode = messages.encode
-        monkeypatch.setattr(messages, "encode", lambda each: encode(each).replace(b',"reads_mark":true', b""))
     elif cause == "a full disk":
         monkeypatch.setattr(application_jobs, "mark_begun", lambda _: False)
     result = await host.result(key := host.call("notes", has_rate=cause == "a rate"))

@@ -25,8 +25,7 @@ from typing import Any
 import pytest
 
 from peercron.errors import ConfigError, Problem
-from peercron.execution import application_calls, class_process
-from peercron.execution.application_calls import NoApplication
+from peercron.execution import class_process
 from peercron.execution.job_classes.process_exit import exit_code_of
 from peercron.execution.job_classes.term_signal import TermSignal
 from peercron.execution.job_classes.work import result_of
@@ -43,41 +42,6 @@ class FakeSocket:
 
     def send(self, **message: Any) -> None:
         self.messages.append(message)
-
-
-@pytest.mark.parametrize(
-    ("end", "work", "code", "messages"),
-    [
-        ({"result": "{}", "dropped": ""}, {"results": {}}, 0, [{"result": "{}", "dropped": ""}]),
-        ({"result": "{}", "dropped": ""}, {}, 0, []),  # the run is not a step of a flow
-        ({"failed": "ValueError: x", "traceback": "File …"}, {"results": {}}, 1, [{"failed": "ValueError: x"}]),
-        ({"cancelled": True}, {"results": {}}, 128 + signal.SIGTERM, []),
-        (NoApplication("in_process: none here"), {}, 1, [{"absent": "in_process: none here"}]),
-    ],
-)
-def test_the_application_determines_how_its_job_ended(
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-    end: Any,
-    work: dict[str, Any],
-    code: int,
-    messages: list[dict[str, Any]],
-) -> None:
-    async def call(path: str, given: dict[str, Any], on_begun: Any) -> dict[str, Any]:
-        assert (path, given) == ("/app.sock", asked)
-        if isinstance(end, Exception):
-            raise end
-        on_begun()
-        found: dict[str, Any] = end
-        return found
-
-    monkeypatch.setattr(application_calls, "call_application", call)
-    shepherd: Any = FakeSocket()
-    asked = work | {"application": "/app.sock"}
-    assert asyncio.run(class_process._run_in_application(asked, shepherd)) == code
-    begun = [] if isinstance(end, Exception) else [{"begun": True}]
-    assert shepherd.messages == begun + messages
-    assert capsys.readouterr().err == ("File …" if "failed" in str(end) else "")
 
 
 def test_a_result_that_is_not_json_is_dropped() -> None:
@@ -202,22 +166,6 @@ def test_a_job_has_the_time_zone_that_it_sets(monkeypatch: pytest.MonkeyPatch, t
     assert class_process._do_work({"environment": {"TZ": "Asia/Tokyo"}, "cwd": "", "work": work}, shepherd) == 0
     assert zones == ["Asia/Tokyo"]
     assert (tmp_path / "found").read_text() == "[]"
-
-
-@pytest.mark.parametrize(
-    ("asked", "keys"),
-    [
-        ({}, ["jobs"]),
-        ({"remarks": True}, ["jobs", "warnings", "outside"]),
-        ({"parameters": True}, ["jobs", "parameters"]),
-    ],
-)
-def test_only_a_node_that_asks_gets_remarks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, asked, keys) -> None:
-    """A node of 0.5.0 may run over upgraded files. It would refuse a module whose document has unknown keys."""
-    document = {"jobs": [], "warnings": ["a"], "outside": {"b": "c"}, "parameters": {"c": ["d"]}}
-    monkeypatch.setattr(class_process.class_loader, "document", lambda _: document)
-    class_process._scan({"scan": ["a"], "into": str(tmp_path / "found"), **asked}, FakeSocket())
-    assert list(json.loads((tmp_path / "found").read_text())[0]["document"]) == keys
 
 
 def test_the_jobs_of_modules_have_a_maximum_size(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -444,7 +392,7 @@ def test_a_worker_without_the_job_class_says_where_it_searched(
 
 
 @pytest.mark.parametrize("in_process", [False, True])
-def test_a_job_runs_in_its_worker_or_in_the_application(
+def test_a_job_runs_in_its_class_process_unless_it_needs_the_application(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, in_process: bool
 ) -> None:
     run, loop, left = FakeRun(monkeypatch), ManualTimeLoop(), []
@@ -455,19 +403,17 @@ def test_a_job_runs_in_its_worker_or_in_the_application(
         loop.call_soon(run.get_term)
         await asyncio.sleep(60)
 
-    async def call(_path: str, _work: object, _on_begun: object) -> dict[str, bool]:
-        return {"cancelled": True}
-
     job.in_process = in_process  # type: ignore[attr-defined]
     monkeypatch.chdir("/")
     monkeypatch.setenv("A", "of the node")
     monkeypatch.setattr(TermSignal, "catch", lambda _: None)
     monkeypatch.setattr(asyncio, "new_event_loop", lambda: loop)
     monkeypatch.setattr(loop, "add_signal_handler", run._handlers.__setitem__)
-    monkeypatch.setattr(application_calls, "call_application", call)
     monkeypatch.setattr(class_loader, "load", lambda _: job)
     assignment = {"environment": {"A": "1"}, "cwd": str(tmp_path), "work": {"target": "m:C", "ca": ""}}
-    assert class_process._do_work(assignment, run.shepherd) == class_process.CANCELLED  # type: ignore[arg-type]
+    code = class_process._do_work(assignment, run.shepherd)  # type: ignore[arg-type]
     loop.close()
-    assert run.shepherd.messages == ([] if in_process else [{"begun": True}, {"cwd": str(tmp_path), "a": "1"}])
+    assert code == (class_process.FAILED if in_process else class_process.CANCELLED)
+    ran = [{"begun": True}, {"cwd": str(tmp_path), "a": "1"}]
+    assert run.shepherd.messages == ([{"absent": class_process.NOT_AN_APPLICATION}] if in_process else ran)
     assert all(task.cancelled() for task in left)

@@ -7,7 +7,6 @@ from types import ModuleType
 import pytest
 
 from peercron.execution import (
-    application_calls,
     cgroups,
     class_process,
     constants,
@@ -86,7 +85,6 @@ LIMITS: dict[ModuleType, dict[str, object]] = {
         "LEFTOVER_GRACE_S_MAX": 30.0,
         "LEFTOVER_KILL_S": 5.0,
     },
-    application_calls: {"NODE_ENDS_S": 10.0, "CANCEL_S": 1.0},
     cgroups: {"_MOVES_MAX": 10},
     command_start: {"NOT_FOUND": 127, "NOT_STARTED": 126},
     flow_result_files: {"NESTING_MAX": 100},

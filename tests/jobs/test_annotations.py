@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from collections.abc import Callable
 from datetime import date, timedelta
@@ -10,7 +9,6 @@ from types import ModuleType
 
 import pytest
 
-from peercron.apscheduler.call_param import describe_call
 from peercron.contrib.apscheduler import BackgroundScheduler
 from peercron.system.serialization.json_conversion import from_json
 from peercron.testing import LocalCluster
@@ -99,13 +97,6 @@ class Sweep(peercron.Job):
     with LocalCluster(module.Sweep) as cluster:
         assert cluster.run("sweep").state == "succeeded"
     assert module.seen == ["default/sweep"]
-
-
-def test_the_arguments_of_an_apscheduler_job_are_checked_without_its_annotations(load: Load) -> None:
-    module = load("def sweep(session: Session) -> Session: ...")
-    assert json.loads(describe_call(module.sweep, ["main"], {}))["args"] == ["main"]
-    with pytest.raises(ValueError, match="missing a required argument"):
-        describe_call(module.sweep, [], {})
 
 
 def test_a_subclass_of_apscheduler_takes_a_function_with_such_annotations(load: Load) -> None:

@@ -86,22 +86,9 @@ if __name__ == "__main__":
     print("stored", [job.id for job in scheduler.get_jobs()])
     time.sleep(600)
 """
-OLD = """
-import time
-from peercron.apscheduler.schedulers.background import BackgroundScheduler
-
-def tick(text):
-    print(text)
-
-if __name__ == "__main__":
-    scheduler = BackgroundScheduler()
-    scheduler.add_job(tick, "interval", seconds=1, args=["tock"], id="tick")
-    scheduler.start()
-    time.sleep(600)
-"""
 IMPORTS = """
 import asyncio, importlib, sys
-import peercron, peercron.contrib.apscheduler, peercron.apscheduler
+import peercron, peercron.contrib.apscheduler
 from peercron.cli.root import COMMANDS, cli
 from peercron.testing import LocalCluster
 import click
@@ -187,13 +174,6 @@ def test_a_second_scheduler_of_apscheduler_goes_on_when_the_first_is_killed(tmp_
             first.process.kill()
             second.wait_for("takes over with an empty state")
             second.wait_for("tick\n", times=second.output.count("tick\n") + 2)
-
-
-def test_the_adapter_of_release_0_3_runs_its_jobs(tmp_path):
-    write(tmp_path, {"clock.py": OLD})
-    with started("win32", tmp_path, "clock.py") as program:
-        program.wait_for("tock", times=2)
-    assert "Traceback" not in program.output
 
 
 def test_clients_commands_and_the_test_cluster_work_without_a_node(tmp_path):

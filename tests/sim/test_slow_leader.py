@@ -105,15 +105,6 @@ def test_leadership_does_not_return_at_once_to_the_voter_that_gave_it_up() -> No
     assert scene.after(26) == (scene.first, 2)
 
 
-@pytest.mark.parametrize("others_s", [0, 0.13])
-def test_beside_release_0_5_a_slow_leader_hands_over_once(others_s: float) -> None:
-    scene = Scene()
-    for host in scene.followers:
-        replica_of(host).synced = lambda *_, **__: []  # that release neither measures nor reports
-    leader, elections = scene.after(15, syncs_s=(SLOW_S, others_s, others_s))
-    assert (leader is scene.first, elections) == (False, 1)
-
-
 MUTANTS = {
     "never finds itself slow": (
         instead(SyncTimes, "record", lambda *_: False),

@@ -20,12 +20,6 @@ PUBLIC: Final = (
     "peercron",
     "peercron.errors",
     "peercron.testing",
-    "peercron.apscheduler.schedulers.asyncio",
-    "peercron.apscheduler.schedulers.background",
-    "peercron.apscheduler.schedulers.blocking",
-    "peercron.apscheduler.triggers.cron",
-    "peercron.apscheduler.triggers.date",
-    "peercron.apscheduler.triggers.interval",
 )
 #: Harmless uses of `Any`: the first two arguments of a coroutine type, and `*Any, **Any`. mypy prints the latter for
 #: the arguments of `Callable[..., T]`.

@@ -1,4 +1,4 @@
-"""An application, its commands and its node may be of this release or of 0.6.0, whose socket serves no requests."""
+"""An application, its commands and its node may be of this release or of the last one."""
 
 import os
 import shutil
@@ -9,13 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from peercron.client.node_directory import read_record
 from tests.e2e.applications import PATIENCE_S, ROOT, App, free_addresses, until
 from tests.upgrade.releases import WITH_WHEEL
 
 pytestmark = pytest.mark.processes
 
-(RELEASE,) = (release for release in WITH_WHEEL if release.version == "0.6.0")
+RELEASE = WITH_WHEEL[-1]
 NEW = {"PYTHONPATH": str(ROOT)}
 
 
@@ -43,16 +42,16 @@ def has_http_server(app) -> bool:
     return "aiohttp" in Path(f"/proc/{app.nodes()[0]}/maps").read_text(encoding="utf-8")
 
 
-def test_only_a_process_of_the_release_makes_the_node_load_its_http_server(app, environment_of):
+def test_no_process_makes_the_node_load_its_http_server(app, environment_of):
     with started(app, NEW) as said, started(app, NEW, "command") as of_command:
         assert (said, of_command, has_http_server(app)) == (["True", "False"], ["True"], False)
         nodes = app.nodes()
         with started(app, environment_of(RELEASE)) as of_release:
-            assert (of_release[0], app.nodes(), has_http_server(app)) == ("True", nodes, True)
+            assert (of_release[0], app.nodes(), has_http_server(app)) == ("True", nodes, False)
     until(lambda: not app.nodes(), "the end of the node")
 
 
-def test_a_command_calls_the_node_of_the_release_over_http(app, environment_of):
+def test_a_command_calls_the_node_of_the_release_over_its_socket(app, environment_of):
     with started(app, environment_of(RELEASE)) as said, started(app, NEW, "command") as of_command:
-        assert (said[0], of_command, read_record(app.folder)[0].socket_protocol) == ("True", ["True"], 0)
+        assert (said[0], of_command, has_http_server(app)) == ("True", ["True"], False)
     assert "process_disconnected" not in app.log

@@ -151,7 +151,7 @@ def test_a_rolling_upgrade_to_the_next_version_cannot_be_reverted(tmp_path: Path
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("release", WITH_WHEEL[1:], ids=lambda release: release.name)  # 0.2.0 needs a step between
+@pytest.mark.parametrize("release", WITH_WHEEL[-1:], ids=lambda release: release.name)
 def test_a_release_is_upgraded_node_by_node(tmp_path: Path, environment_of, release: Release) -> None:
     """Nodes of that release and of this version form one cluster with its data. No write and no slot is lost."""
     fixture = Fixture(release.name)

@@ -24,8 +24,8 @@ VARIABLE: Final = "PEERCRON_EMBEDDED"
 _UNITTEST: Final = " -m unittest"
 #: The program of a node.
 _NODE: Final = "peercron"
-#: The command line of a node's class process has one of these modules. A node of release 0.3.0 starts the second.
-_CLASS_PROCESS: Final = ("peercron.execution.class_process", "peercron.execution.worker")
+#: The command line of a node's class process has this module.
+_CLASS_PROCESS: Final = "peercron.execution.class_process"
 #: The programs that run management commands.
 _DJANGO: Final = ("manage.py", "django-admin", "django")
 _FLASK: Final = "flask"
@@ -72,7 +72,7 @@ def why_not_attached(argument: bool | None, *, blocks: bool = False, is_starting
     Nodes and their workers import the application too, and never get a node of their own.
     """
     program = _program()
-    if program == _NODE or any(module in word for module in _CLASS_PROCESS for word in sys.orig_argv):
+    if program == _NODE or any(_CLASS_PROCESS in word for word in sys.orig_argv):
         return Reason.OF_NODE
     if argument is not None:
         return None if argument else Reason.ARGUMENT

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from peercron.core.model.members import Role
-from peercron.embedded.host_node.other_members import Claims, OtherMembers, has_ended, is_in_use, old_members
+from peercron.embedded.host_node.other_members import OtherMembers, has_ended, is_in_use, old_members
 from peercron.embedded.host_node.placement import Member
 from peercron.errors import ProposalError
 from peercron.node import Node, NodeApi
@@ -40,11 +40,9 @@ log = logging.getLogger(__name__)
 class Migration:
     """The migration of one data directory. `run_voter` gets a directory and its address, and starts its node."""
 
-    def __init__(
-        self, node: Node, claims: Claims, others: OtherMembers, run_voter: Callable[[Path, str], None]
-    ) -> None:
+    def __init__(self, node: Node, others: OtherMembers, run_voter: Callable[[Path, str], None]) -> None:
         self._node, self._api = node, NodeApi(node)
-        self._claims, self._others, self._run_voter = claims, others, run_voter
+        self._others, self._run_voter = others, run_voter
 
     async def run(self) -> None:
         """Return when no other member has its directory here."""
@@ -68,8 +66,6 @@ class Migration:
         for directory, member in members.items():
             if roles.get(member.id, Role.LEARNER) is not Role.LEARNER and not has_ended(directory):
                 self._run_voter(directory, member.address)
-        if busy := [directory.name for directory in members if not self._claims.take(directory)]:
-            return f"processes of release 0.3.0 still run the nodes {', '.join(busy)}"
         if not self._leads():
             await self._api.transfer_leadership(self._api.name)
         await self._api.read_barrier(REQUEST_S)

@@ -3,9 +3,6 @@
 Release 0.3.0 ran a node in each process, three of them as voters. Any one of these may lack acknowledged writes, so the
 node of the host needs their majority. `migration` removes them afterwards. If `peers` names several hosts, and this one
 more than once, the further voters of this host stay.
-
-Processes of 0.3.0 may still run. They claim an address by locking `NAME.lock`, and lock `NAME.node` while they run its
-node. This node takes both as they come free, as a new process of that release would.
 """
 
 from __future__ import annotations
@@ -19,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from peercron.client.node_directory import is_locked, try_lock
+from peercron.client.node_directory import is_locked
 from peercron.embedded.host_node.placement import Member, read_member
 from peercron.system.background_tasks import start_task
 from peercron.system.host import parent_process
@@ -35,25 +32,6 @@ STOP_S: Final = 15.0
 log = logging.getLogger(__name__)
 
 
-class Claims:
-    """The locks of release 0.3.0 that this process holds. It keeps them until it ends."""
-
-    def __init__(self) -> None:
-        self._held: set[Path] = set()
-
-    def claim_address(self, directory: Path) -> bool:
-        return self._lock(directory.with_name(f"{directory.name}.lock"))
-
-    def take(self, directory: Path) -> bool:
-        """Take the locks of a directory that are free. Returns whether this process may now run its node."""
-        return self.claim_address(directory) and self._lock(directory.with_name(f"{directory.name}.node"))
-
-    def _lock(self, path: Path) -> bool:
-        if path not in self._held and try_lock(path) is not None:
-            self._held.add(path)
-        return path in self._held
-
-
 def is_in_use(directory: Path) -> bool:
     """Return whether a node runs with this directory. It may outlive its application for a moment."""
     return is_locked(directory / "lock")
@@ -66,6 +44,7 @@ def has_ended(directory: Path) -> bool:
 
 def old_members(own: Path) -> dict[Path, Member]:
     """Return the other directories in which release 0.3.0 has run members of the same cluster."""
+    # That release has left a lock file NAME.node beside each of them.
     directories = [lock.with_suffix("") for lock in sorted(own.parent.glob("*.node"))]
     found = {each: member for each in directories if each != own and (member := read_member(each)) is not None}
     cluster = ours.cluster if (ours := read_member(own)) is not None else ""

@@ -26,7 +26,7 @@ from peercron.embedded.host_node import placement
 from peercron.embedded.host_node.connections import Connections
 from peercron.embedded.host_node.environment import follow_environment
 from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward_log
-from peercron.embedded.host_node.other_members import Claims, OtherMembers, has_ended, is_in_use, old_members
+from peercron.embedded.host_node.other_members import OtherMembers, has_ended, is_in_use, old_members
 from peercron.embedded.peers import HTTP_OFFSET, url_scheme
 from peercron.errors import ConfigError
 from peercron.execution.attached.processes import AttachedProcesses
@@ -87,7 +87,7 @@ class HostNode:
             self._attached.close()
         self._connections = Connections(spec, received, self._attached)
         follow_environment(self._attached)
-        self._claims, self._ports = Claims(), placement.Ports()
+        self._ports = placement.Ports()
         self._others = OtherMembers(lambda line: log.warning("other_member", extra={"line": line}))
         #: The addresses of `peers` that belong to this host, and the node's own directory.
         self._listed: list[str] = []
@@ -171,12 +171,9 @@ class HostNode:
         """Keep the address while voters of 0.3.0 are here. Another application's nodes may have their ports."""
         if self._spec["is_given"] or self._voters:
             return self._listed[0]
-        if not self._may_run(self._directory) and (member := placement.read_member(self._directory)) is not None:
+        if is_in_use(self._directory) and (member := placement.read_member(self._directory)) is not None:
             return member.address
         return self._ports.first_free(self._listed[0], "" if self._record.peers else self._record.address)
-
-    def _may_run(self, directory: Path) -> bool:
-        return self._claims.take(directory) and not is_in_use(directory)
 
     def _record_of(self, settings: Settings) -> NodeRecord:
         spec, scheme = self._spec, settings.http_url.partition(":")[0]
@@ -196,7 +193,7 @@ class HostNode:
         self._connections.announce(record.address, list(record.urls), serves=serves)
 
     async def _wait_for_place(self) -> Settings:
-        """Wait until the node's directory and ports are free. Meanwhile, nodes of 0.3.0 serve the clients."""
+        """Wait until the node's directory and ports are free. Meanwhile, the nodes that run here serve the clients."""
         loop, logged = asyncio.get_running_loop(), ""
         published: tuple[str, ...] = ()
         began_s = loop.time()
@@ -214,26 +211,22 @@ class HostNode:
 
     def _obstacle(self, address: str) -> str:
         """Start the other voters that can start. Return why the node itself cannot, or ""."""
-        if self._spec["is_one_host"]:
-            # A process of 0.3.0 that starts now must not add a voter.
-            for listed in self._listed[1:]:
-                self._claims.claim_address(placement.directory_of(self._folder, self._spec, listed))
-        is_free = self._may_run(self._directory)
+        is_free = not is_in_use(self._directory)
         for directory, each in {self._directory: address, **self._voters}.items():
             if not self._ports.reserve(each) or not (placement.can_listen(each) or is_in_use(directory)):
                 advice = "stop that program once, so that this node can take over the data of release 0.3.0"
                 advice = advice if self._voters and self._spec["is_one_host"] else "give this one other peers, or none"
                 return f"another program uses the port of {each}; {advice}"
         self._start_voters()
-        return "" if is_free else f"a process of release 0.3.0 or an ending node still uses {self._directory}"
+        return "" if is_free else f"an ending node still uses {self._directory}"
 
     def _start_voters(self) -> None:
         for directory, address in self._voters.items():
             self._run_voter(directory, address)
 
     def _run_voter(self, directory: Path, address: str) -> None:
-        """Start another voter of this host, unless it runs already, here or in a process of 0.3.0."""
-        if self._may_run(directory):
+        """Start another voter of this host, unless it runs already."""
+        if not is_in_use(directory):
             members = [each for each in (self._record.address, *self._voters.values()) if each != address]
             options = placement.command_line(self._spec, address, directory, members)
             self._others.start(directory, options, rejoins=not self._spec["is_one_host"])
@@ -250,7 +243,7 @@ class HostNode:
             self._record = self._record_of(running.node.settings)  # a new node may have dropped TLS
             self._publish(replace(self._record, socket_protocol=protocol), serves=True)
             if self._spec["is_one_host"]:
-                await Migration(running.node, self._claims, self._others, self._run_voter).run()
+                await Migration(running.node, self._others, self._run_voter).run()
                 for address in self._voters.values():
                     self._ports.release(address)
             await asyncio.Event().wait()

@@ -100,8 +100,6 @@ def _log_refusal(module: str, prefix: str, error: Exception) -> None:
     advice = "the token needs --namespace; or define the jobs in a jobs.toml"
     hint = {"advice": advice} if isinstance(error, Refused) and error.code == "forbidden" else {}
     reason = "; ".join(line.removeprefix("jobs[0].") for line in str(error).splitlines())
-    if "pool: must be text in quotes; got a table" in reason:  # the words of release 0.5.0
-        hint = {"advice": "this voter is too old for peercron.Pool; upgrade all members, and restart the application"}
     log.error("import_refused", extra={"owner": module, "reason": prefix + reason} | hint)
 
 
@@ -197,13 +195,12 @@ class HostWorker:
             log.error("import_failed", extra={"module_name": found.module, "reason": f"{module}: {reason}"})
             return {}
         tables = found.document["jobs"]
-        for hint in [kept, []] if kept else [[]]:  # a member of 0.4.0 does not know the field `kept`
-            try:
-                return await self._send(found, tables, executor, hint)
-            except (ConfigError, Refused) as error:
-                if error.code == "forbidden" or not tables:
-                    _log_refusal(found.module, "", error)
-                    return {}
+        try:
+            return await self._send(found, tables, executor, kept)
+        except (ConfigError, Refused) as error:
+            if error.code == "forbidden" or not tables:
+                _log_refusal(found.module, "", error)
+                return {}
         return await self._define_each(found, executor, kept)
 
     async def _define_each(self, found: ImportedModule, executor: Executor, kept: list[str]) -> dict[str, str]:
@@ -237,12 +234,8 @@ class HostWorker:
             try:
                 request = partial(self._connection().request, again=True)
                 response = await asyncio.to_thread(request, "POST", IMPORT_PATH, body)
-            except (ConfigError, Refused) as error:
-                problems = error.problems if isinstance(error, ConfigError) else ()
-                if "parameters" not in body or all(each.path != "parameters" for each in problems):
-                    raise
-                del body["parameters"]  # a member of 0.6.0 does not know this field
-                continue
+            except (ConfigError, Refused):
+                raise
             except PeercronError as error:
                 if (reason := "; ".join(str(error).splitlines())) != logged:
                     logged = reason

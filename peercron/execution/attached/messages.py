@@ -142,7 +142,7 @@ class Describe(Message, kind="describe"):
 
     modules: list[str]
     keys: list[str]
-    #: True: it also asks for the parameters of the functions. A node of release 0.6.0 would refuse them.
+    #: Without this, an application of 0.7.0 leaves out the parameters of the functions.
     parameters: bool = False
 
 
@@ -164,9 +164,9 @@ class Run(Message, kind="run"):
     #: Paths of the attempt's record, which may be empty, and of its output.
     record: str
     output: str
-    #: True: the node sends `Renew`. Release 0.4.0 does not, and the only member of a cluster need not.
+    #: True: the node sends `Renew`. The only member of a cluster need not.
     renews: bool = False
-    #: True: a mark in the record may replace `Begun`, so that a short run sends one message. Release 0.6.0 sets none.
+    #: True: a mark in the record may replace `Begun`, so that a short run sends one message.
     reads_mark: bool = False
 
 

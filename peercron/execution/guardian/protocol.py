@@ -6,7 +6,7 @@ of this release. So keys keep their names and meanings, and a new key must be op
 A node also adopts attempts from the guardian of the last release. On the new connection, that guardian sends "holds"
 for each attempt, "started" for each start that the log may lack, "ended" for each result that it has kept, and then
 "ready" with ADOPTION_VERSION. The node sends it only "lease", "extend", "stop", "forget", "end_all", "close",
-"ping" and "halt". Release 0.6.0 ignores the last one.
+"ping" and "halt".
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _ENCODER = json.JSONEncoder(separators=(",", ":"), check_circular=False)
 
 
 class Options(TypedDict, total=False):
-    """How a guardian is to run. A node of release 0.3.0 passes none of these."""
+    """How a guardian is to run."""
 
     #: See `guardian_folders`. Missing: the data directory.
     folder: str

@@ -114,7 +114,7 @@ class OldGuardian:
     async def _connect(self) -> socket.socket | None:
         """Wait until the guardian listens. Returns None when it is gone, or has had enough time to end its attempts.
 
-        A guardian does not listen if it holds nothing to adopt, if it hangs, or if it is of release 0.3.0.
+        A guardian does not listen if it holds nothing to adopt, or if it hangs.
         """
         loop = asyncio.get_running_loop()
         until_s = loop.time() + await asyncio.to_thread(self_ending_s, self.folder)

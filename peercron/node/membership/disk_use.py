@@ -1,7 +1,7 @@
 """Knows how full the disk of each member's data directory is.
 
 The numbers are not part of the replicated state, because an idle cluster writes nothing. Each member sends its own to
-the members that it is connected to. Older releases ignore the message.
+the members that it is connected to.
 """
 
 from __future__ import annotations

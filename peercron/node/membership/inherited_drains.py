@@ -3,7 +3,7 @@
 The cluster forgets a drain when it removes the member. So the successor stores it first, and names it in each request
 to join. It is drained before it learns of its admission, and so before it opens a session.
 
-A member of release 0.5.0 ignores that part of the request. Then the successor drains itself as it opens its session.
+If the cluster has not stored the drain, the successor drains itself as it opens its session.
 """
 
 from __future__ import annotations
@@ -58,8 +58,6 @@ class InheritedDrains:
 
     def __init__(self, driver: Driver, state: Callable[[], ClusterState], submit: Submit, clock: Clock) -> None:
         self._driver, self._state, self._submit, self._clock = driver, state, submit, clock
-        #: Ids of successors of release 0.5.0 that are yet to be drained.
-        self._due: set[str] = set()
 
     async def of_predecessor(self, successor: str, address: str) -> bool | None:
         """Return whether the old member at this address is drained, or None if it is already removed."""
@@ -68,16 +66,9 @@ class InheritedDrains:
         old = (seat for seat in state.seats.values() if seat.address == address and seat.id != successor)
         return next((seat.id in state.drained for seat in old), None)
 
-    async def is_due(self, successor: str, address: str) -> bool:
-        """Return whether to drain a successor of release 0.5.0. It stores no drain, so this member remembers it."""
-        if await self.of_predecessor(successor, address):
-            self._due.add(successor)
-        return successor in self._due
-
     async def drain(self, successor: str) -> None:
         if not isinstance(await self._submit(DrainMember(successor), DRAIN_S), Done):
             raise NoLeader("the new member could not be drained yet")
-        self._due.discard(successor)
 
 
 class OwnDrain:

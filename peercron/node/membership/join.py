@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from peercron.core.service_steps import advised, change_setting
-from peercron.errors import ConfigError, DataDirError, PeerRejected, Problem, Refused
+from peercron.core.service_steps import advised
+from peercron.errors import ConfigError, PeerRejected, Problem, Refused
 from peercron.formats.service_steps import received
 from peercron.formats.wire.frames import credentials_of
-from peercron.node.data_dir import DataDir, Identity, cluster_name
+from peercron.node.data_dir import DataDir, Identity
 from peercron.node.membership.inherited_drains import Inheritance, read_inheritance, store_inheritance
 from peercron.node.membership.non_member_requests import ask_as_new_node
 from peercron.system.config.settings import Settings
@@ -59,7 +59,7 @@ async def join(
         PeerRejected: every address in `settings.join` rejected the connection, in several rounds.
         ConfigError: the node cannot listen on its own address.
         AddressLost: the node must find its address again.
-        DataDirError: the directory cannot be used, or the cluster has another name.
+        DataDirError: the directory cannot be used.
     """
     identity = data_dir.newcomer(settings.self_address, fresh)
     if identity.cluster:
@@ -72,9 +72,6 @@ async def join(
     log.info("joining", extra={"via": ", ".join(settings.join), "id": identity.member})
     answer = await _Joiner(settings, data_dir, identity, certificates).ask_until_admitted()
     cluster = str(answer["cluster"])
-    if cluster_name(cluster) != settings.cluster:  # a member of release 0.2.0 does not compare the names
-        reason = f"the cluster is named {cluster_name(cluster)}, but --cluster is {settings.cluster}"
-        raise DataDirError(advised(reason, change_setting("--cluster")))
     founders = tuple(str(address) for address in answer["founders"])
     data_dir.write(replace(identity, cluster=cluster, founders=founders))
     log.info("joined", extra={"cluster": cluster, "node": answer["name"]})
@@ -167,8 +164,8 @@ class _Joiner:
         settings = self._settings
         name = settings.name if settings.name_given else ""
         own = {"id": self._identity.member, "name": name, "address": settings.self_address, "role": settings.role}
-        # The node asks for the removal of the old member only after the cluster has refused it with a conflict. Members
-        # of every release send that refusal, so the node always learns whether it replaces a member.
+        # The node asks for the removal of the old member only after the cluster has refused it with a conflict. So the
+        # node always learns whether it replaces a member.
         more = {"rejoin": self._old.was_member, "drained": self._old.drained} if settings.rejoin else {}
         return {"type": "admit", **own, "cluster": settings.cluster, **more}
 

@@ -235,16 +235,13 @@ class OwnMembership:
             return await self.on_last_report(request)
         try:
             body = tuple(str(request[key]) for key in ("id", "name", "address", "role"))
-            # Requests of release 0.2.0 have no key `cluster`.
             own, wanted = cluster_name(self._identity.cluster), request.get("cluster")
             if wanted not in (None, own):
                 detail = f"the cluster is named {own}, but --cluster is {wanted}"
                 return {"type": "refused", "code": "conflict", **_said(detail, change_setting("--cluster"))}
-            drained = request.get("drained")  # release 0.5.0 never sends it
+            drained = bool(request.get("drained"))
             if request.get("rejoin"):
-                if drained is None:
-                    drained = await self._drains.is_due(body[0], body[2])
-                elif await self._drains.of_predecessor(body[0], body[2]) not in (None, drained):
+                if await self._drains.of_predecessor(body[0], body[2]) not in (None, drained):
                     detail = f"the old member is {'no longer ' * bool(drained)}drained"
                     return {"type": "later", **_said(detail), "members": members, "drained": not drained}
                 await self._remove_predecessor(body[0], body[2])

@@ -114,8 +114,6 @@ def test_a_node_and_its_workers_start_no_node_when_they_import_the_application(m
     assert not why_not_attached(True)
     monkeypatch.setattr("sys.orig_argv", ["python3", "-c", class_process_pool._PROGRAM])
     assert why_not_attached(True)
-    monkeypatch.setattr("sys.orig_argv", ["python3", "-c", "from peercron.execution.worker import main"])
-    assert why_not_attached(True), "a node of release 0.3.0 starts this module"
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ async def test_the_node_gets_the_outputs_of_the_retired_voters_with_their_age(tm
     if not has_links:
         monkeypatch.setattr(os, "link", Mock(side_effect=OSError(errno.EPERM, "no hard links")))
     node = Mock(settings=Mock(data_dir=tmp_path / "a"))
-    assert await Migration(node, Mock(), AsyncMock(), Mock())._retire([tmp_path / "b", tmp_path / "c"]) == ""
+    assert await Migration(node, AsyncMock(), Mock())._retire([tmp_path / "b", tmp_path / "c"]) == ""
     found = {str(path.relative_to(tmp_path / "a")): path for path in tmp_path.glob("a/*/*")}
     expected = {name[2:]: content for name, content in FILES.items()} | {"output/4-a.log": b"own"}
     assert {name: path.read_bytes() for name, path in found.items()} == expected

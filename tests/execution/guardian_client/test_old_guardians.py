@@ -20,9 +20,7 @@ from peercron.execution.host_processes import find_process
 from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.supervisor import Supervisor
 from tests.execution.conftest import Harness, is_dead
-from tests.execution.test_old_node_after_upgrade import GUARDIAN
 from tests.polling import until, until_idle
-from tests.upgrade.releases import WITH_WHEEL
 
 pytestmark = pytest.mark.processes
 
@@ -223,19 +221,6 @@ async def test_the_death_of_the_new_guardian_spares_adopted_attempts(node: Resta
     assert (await node.result(own)).outcome is AttemptState.LOST
     await until_idle()
     assert (key in node.supervisor.running, is_dead(command)) == (True, False)
-
-
-async def test_the_attempts_of_a_guardian_of_0_3_0_are_dead_before_the_start(node: Restarts, monkeypatch) -> None:
-    await node.close()
-    node.supervisor = node.new_supervisor()
-    with monkeypatch.context() as patch:
-        patch.setattr(guardian_connection, "_ROOT", next(each.wheel for each in WITH_WHEEL if each.name == "0.3.0"))
-        patch.setattr(guardian_connection, "_PROGRAM", GUARDIAN)
-        await node.start()
-    _, command = await node.extended(script="trap '' TERM; " + WAITS, kill_grace_ms=700)  # 0.3.0 cannot extend it
-    guardian = await node.restart()
-    assert (is_dead(command), node.supervisor.held()) == (True, set())
-    await until(lambda: is_dead(guardian))
 
 
 async def test_nothing_outlives_a_node_that_another_program_has_started(node: Restarts) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from peercron.consensus.transport import Transport
-from peercron.errors import ConfigError, DataDirError, PeerRejected, Refused
+from peercron.errors import ConfigError, PeerRejected, Refused
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, Claim, Credentials, secret_key
 from peercron.node.data_dir import DataDir
 from peercron.node.membership import join as joining
@@ -203,12 +203,6 @@ async def test_the_error_names_an_address_without_a_member(stage: Stage) -> None
             await stage.join(address)
         member = await stage.member(YES)
         await stage.join(address, member.address)
-
-
-async def test_a_cluster_with_another_name_is_refused(stage: Stage) -> None:
-    member = await stage.member(YES)
-    with pytest.raises(DataDirError, match="the cluster is named peercron, but --cluster is other"):
-        await stage.join(member.address, cluster="other")
 
 
 async def test_a_node_that_cannot_listen_asks_nobody(stage: Stage) -> None:

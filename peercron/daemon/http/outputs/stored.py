@@ -53,14 +53,6 @@ class Missing(NamedTuple):
     loss: Loss = Loss.NONE
 
 
-def output_path(request: web.Request, run: Run, token: int) -> Path | None:
-    """Return the path of an attempt's output file, or None if there is no such file.
-
-    The file may be the original, a copy on this node, or a copy in the archive.
-    """
-    return node_of(request).run_log_path(run.id, token) or next(copy_paths(request, run, token), None)
-
-
 def copy_paths(request: web.Request, run: Run, token: int) -> Iterator[Path]:
     """Yield the copies of an output on this node and in the archive; see `daemon.background.output_sender`."""
     if (path := request.app[OUTPUT_COPIES].path(run.id, token)) is not None:

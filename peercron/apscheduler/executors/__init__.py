@@ -1,1 +1,0 @@
-"""The executors of APScheduler. They have no effect: the cluster runs each job in a process of its own."""

@@ -1,1 +1,0 @@
-"""The job stores of APScheduler. They have no effect: the cluster keeps the jobs."""

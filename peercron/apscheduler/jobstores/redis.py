@@ -1,9 +1,0 @@
-"""RedisJobStore: programs can configure it, but it has no effect."""
-
-from __future__ import annotations
-
-from peercron.apscheduler.ignored_components import WithoutEffect
-
-
-class RedisJobStore(WithoutEffect):
-    """Has no effect: the jobs are in the replicated state of the cluster."""

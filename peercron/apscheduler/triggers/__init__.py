@@ -1,1 +1,0 @@
-"""The triggers of APScheduler, and how they become keys of jobs.toml."""
