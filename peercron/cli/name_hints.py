@@ -21,6 +21,7 @@ from peercron.cli.output import print_line
 from peercron.cli.pagination import pages
 from peercron.clock import SystemClock
 from peercron.errors import PeercronError
+from peercron.formats.api import routes
 from peercron.system.text.control_characters import printable
 
 #: The id of a run or a flow looks like 1f/1766019600000, or 1f/m512 if no slot started the run.
@@ -74,7 +75,8 @@ def _hint(options: Options, kind: str, name: str) -> str:
         case "key":
             found = list(_keys(options, bare))
         case _:
-            rows = chain.from_iterable(pages(options, f"/v1/{kind}s", f"{kind}s", most=ROWS_MAX))
+            route = routes.LIST_QUEUES if kind == "queue" else routes.LIST_LOCKS
+            rows = chain.from_iterable(pages(options, route, f"{kind}s", most=ROWS_MAX))
             found = [f"{row['namespace']}/{bare}" for row in rows if row["name"] == bare]
     if not found or f"{namespace}{separator}{bare}" in found:
         return ""
@@ -84,24 +86,22 @@ def _hint(options: Options, kind: str, name: str) -> str:
 
 
 def _jobs(options: Options, name: str) -> list[str]:
-    rows = options.get("/v1/overview/jobs", q=name, order="match")["jobs"] if name else []
+    rows = options.get(routes.LIST_JOB_SUMMARIES, q=name, order="match")["jobs"] if name else []
     return [row["key"] for row in rows if row["key"].partition("/")[2] == name]
 
 
 def _keys(options: Options, key: str) -> Iterator[str]:
     """Yield this key in all namespaces. For `crm/mail` also yield `crm:mail`, because other names have a slash."""
-    from urllib.parse import quote
-
     clock = SystemClock()
     end_s = clock.monotonic() + SEARCH_S
-    namespaces = [row["namespace"] for row in options.get("/v1/state")["namespaces"]]
+    namespaces = [row["namespace"] for row in options.get(routes.LIST_NAMESPACES)["namespaces"]]
     first, _, rest = key.partition("/")
     places = [(first, rest)] if rest and first in namespaces else []
     places += [(namespace, key) for namespace in namespaces[:NAMESPACES_MAX]]
     for namespace, name in places:
         if clock.monotonic() > end_s:
             return
-        rows = options.get(f"/v1/state/{quote(namespace, safe='')}/", prefix=name, limit=1)["keys"]
+        rows = options.get(routes.LIST_KEYS.at({"namespace": namespace}), prefix=name, limit=1)["keys"]
         if rows and rows[0]["key"] == name:
             yield f"{namespace}:{name}"
 

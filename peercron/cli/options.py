@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from peercron.client import Connection
     from peercron.client.application import Location
     from peercron.formats.api.endpoint import Endpoint, In, Out
+    from peercron.formats.api.routes import Route
     from peercron.system.text.time_zones import Zone
 
 #: The longest duration that an option accepts. A limit is needed because sockets reject timeouts of 300 years or more.
@@ -141,24 +142,20 @@ class Options:
             reason = error.strerror if isinstance(error, OSError) else error
             raise click.BadParameter(f"{self.token_file}: {reason}", param_hint="--token-file") from None
 
-    def get(self, path: str, **params: Any) -> Any:
-        """Return the JSON of the response to a GET. Parameters that are None are left out."""
+    def get(self, route: Route[Out], **params: Any) -> Out:
+        """Return the response to a GET. Parameters that are None are left out."""
         given = {name: value for name, value in params.items() if value is not None}
-        return self.connection().request("GET", path, params=self.read_params | given).json
+        return self.connection().ask(route, params=self.read_params | given)
 
     def call(self, endpoint: Endpoint[In, Out], given: In, path: Mapping[str, str] | None = None, **more: Any) -> Out:
         """Return the response to a write. `path` has the parameters of the path.
 
         Importing `peercron.formats.api` takes tens of milliseconds. So a command imports it inside its function, and a
-        command that only reads uses `get`, and imports the type of the response only for type checking.
+        command that only reads uses `get` with one of `formats.api.routes`.
         """
         from peercron.client.endpoints import call_blocking
 
         return call_blocking(self.connection(), endpoint, given, path, **more)
-
-    def post(self, path: str, body: Any = None, **params: Any) -> Any:
-        """Return the JSON of the response to a POST."""
-        return self.connection().request("POST", path, {} if body is None else body, params=params).json
 
 
 def options_of(ctx: click.Context | None = None) -> Options:

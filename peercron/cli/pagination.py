@@ -8,6 +8,7 @@ from typing import Any
 
 from peercron.cli.options import Options
 from peercron.cli.output import Row
+from peercron.formats.api.routes import Route
 
 #: Maximum number of rows to ask for in one request.
 PAGE = 1_000
@@ -15,7 +16,7 @@ PAGE = 1_000
 
 def pages(
     options: Options,
-    path: str,
+    route: Route[Any],
     key: str,
     filters: Mapping[str, Any] | None = None,
     most: int = sys.maxsize,
@@ -29,7 +30,7 @@ def pages(
     place: dict[str, Any] = {}
     count = 0
     while True:
-        page = options.get(path, **{"limit": min(PAGE, most - count)} | dict(filters or {}) | place)
+        page = options.get(route, **{"limit": min(PAGE, most - count)} | dict(filters or {}) | place)
         rows = page[key][: most - count]  # the first page of the history can have more than `limit` rows
         if answers is not None:
             answers.append(page)

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Mapping
 from threading import Event
 from typing import TYPE_CHECKING, Any, cast
 
-from peercron.client.request_encoding import path_in
 from peercron.errors import NoLeader, Unreachable
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.client import Connection
@@ -24,7 +24,7 @@ def watch_keys(connection: Connection, namespace: str, prefix: str, after: int |
 
     Starts after the state index `after`, or now if `after` is None. Raises the same errors as `follow`.
     """
-    path, params = path_in("state", namespace), {"watch": "1", "prefix": prefix}
+    path, params = routes.LIST_KEYS.at({"namespace": namespace}).path, {"watch": "1", "prefix": prefix}
     start = {} if after is None else {"from": str(after)}
     rows = follow(connection, path, params, start, lambda row: row.get("index", row.get("revision")))
     return (cast("KeyChange", row) for row in rows if "key" in row)

@@ -40,6 +40,7 @@ from peercron.errors import (
     Refused,
     Unreachable,
 )
+from peercron.formats.api.routes import Out, Route
 from peercron.system.net.tls.pinned_authority import fetch
 from peercron.system.net.tls.verification import verifying_context
 from peercron.system.redaction.credentials import shown_address
@@ -84,7 +85,7 @@ class Connection:
     Addresses are base URLs, tried in order. `timeout_s` limits a request with all its attempts. `token` may be a
     function, for a credential that expires. Without `ca_file`, a token with a pin names the authority to trust.
 
-    >>> Connection(["http://127.0.0.1:8400"]).request("GET", "/v1/status").json      # doctest: +SKIP
+    >>> Connection(["http://127.0.0.1:8400"]).ask(routes.GET_STATUS)      # doctest: +SKIP
     """
 
     addresses: Sequence[str]
@@ -102,6 +103,11 @@ class Connection:
     on_response: Callable[[http.client.HTTPMessage], object] | None = None
     #: The socket of the node at the first address. That node gets a request over HTTP only if its socket declines it.
     host_socket: HostSocket | None = None
+
+    def ask(self, route: Route[Out], body: object = None, **more: Any) -> Out:
+        """Return the JSON of the response. `more` has further arguments of `request`."""
+        answer: Out = self.request(route.method, route.path, body, **more).json
+        return answer
 
     def request(
         self,

@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from peercron.client.request_encoding import quoted
-from peercron.core.names import Implied
 from peercron.formats.api.endpoint import Endpoint, In, Out
 from peercron.formats.api.field_types import JsonObject, Query
+from peercron.formats.api.routes import filled
 
 if TYPE_CHECKING:
     from peercron.client.blocking_connection import Connection
@@ -47,8 +46,7 @@ def path_of(endpoint: Endpoint[Any, Any], parameters: Mapping[str, str] | None =
     >>> path_of(tokens.REVOKE, {"name": "a/b"})
     '/v1/tokens/a%2Fb'
     """
-    path = endpoint.template.format_map({name: quoted(text) for name, text in (parameters or {}).items()})
-    return Implied(path) if parameters and isinstance(parameters.get("namespace"), Implied) else path
+    return filled(endpoint.template, parameters or {})
 
 
 def arguments_of(given: JsonObject | Query) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from peercron.client.errors import parse_stream_line
 from peercron.client.json_types import EventView
 from peercron.client.leases import TRANSIENT
 from peercron.errors import NoLeader, Unreachable
+from peercron.formats.api import routes
 
 #: Pause before a broken stream is resumed.
 RETRY_S: Final = 0.2
@@ -47,7 +48,7 @@ async def stream_events(
     while True:
         resume = {} if after is None else {"from": after}
         try:
-            async with aclosing(stream_rows(connection, "/v1/events", params | resume)) as rows:
+            async with aclosing(stream_rows(connection, routes.FOLLOW_EVENTS.path, params | resume)) as rows:
                 async for row in rows:
                     after = row["id"] or after
                     if "kind" in row:

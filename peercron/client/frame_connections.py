@@ -16,6 +16,7 @@ from yarl import URL
 from peercron.client.errors import TIMED_OUT, no_response_error, reason_of
 from peercron.client.request_encoding import Request, encode_body
 from peercron.errors import PeercronError, Unreachable
+from peercron.formats.api import routes
 from peercron.formats.api.frames import (
     ACCEPTED,
     MESSAGE_BYTES_MAX,
@@ -29,9 +30,9 @@ from peercron.formats.api.frames import (
 from peercron.system.redaction.credentials import shown_address
 
 #: Path of the shared state.
-_KEYS: Final = "/v1/state/"
+_KEYS: Final = routes.PUT_KEY.prefix
 #: Paths whose writes can use a frame connection.
-_PATHS: Final = (_KEYS, "/v1/locks/", "/v1/queues/", "/v1/clients")
+_PATHS: Final = (_KEYS, routes.GET_LOCK.prefix, routes.PUT_ITEM.prefix, routes.OPEN_CLIENT.path)
 #: Requests with larger bodies are sent as separate HTTP requests, so that they do not delay others.
 BODY_BYTES_MAX: Final = 64 * 1024
 #: Maximum number of requests in one message.

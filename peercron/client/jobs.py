@@ -17,13 +17,14 @@ from peercron.client.endpoints import arguments_of, call, path_of
 from peercron.client.errors import STREAM_SILENCE_S
 from peercron.client.json_types import Backfilled, BackfillView, FlowView, JobView, RunView
 from peercron.client.own_run import attempt_variables, meant_run_id
-from peercron.client.request_encoding import checked_name, format_duration, seconds
+from peercron.client.request_encoding import format_duration, seconds
 from peercron.errors import Refused, Unreachable
 from peercron.formats.api import backfills as backfills_api
 from peercron.formats.api import flows as flows_api
 from peercron.formats.api import jobs as jobs_api
 from peercron.formats.api import runs as runs_api
 from peercron.formats.api.endpoint import NoFields, NoQuery
+from peercron.formats.api.routes import checked_name
 from peercron.system.serialization.json_conversion import definition_json, to_json, to_param
 from peercron.units import Duration
 

@@ -24,13 +24,14 @@ from peercron.client.request_encoding import Request
 from peercron.clock import SystemClock
 from peercron.core.names import DEFAULT_NAMESPACE
 from peercron.errors import ConfigError, Problem, Refused, Unreachable
+from peercron.formats.api import routes
 from peercron.formats.api.caller_headers import OWN_HEADER
 
 TIMEOUT_S: Final = 5.0
 #: The application of each `Node` that has attached. A test may start one before the application makes its own.
 STARTED: Final[WeakSet[application.Application]] = WeakSet()
 #: The requests for calls have paths with these beginnings.
-_OF_CALLS: Final = ("/v1/queues/", "/v1/jobs/")
+_OF_CALLS: Final = (routes.PUT_ITEM.prefix, routes.GET_JOB.prefix)
 #: A caller with a token stays on HTTP, where it gets only what the token allows.
 _TOKENS: Final = ("PEERCRON_TOKEN", "PEERCRON_TOKEN_FILE")
 _IN_TEST: Final = (
@@ -90,12 +91,12 @@ def ask_own_namespace() -> str:
 
     def send(connection: Connection) -> Answer:
         nonlocal namespace
-        answer = connection.request("GET", "/v1/jobs", params={"limit": 1})
+        answer = connection.request(*routes.LIST_JOBS, params={"limit": 1})
         namespace = answer.headers.get(OWN_HEADER.lower(), DEFAULT_NAMESPACE)
         return answer
 
     with suppress(Refused):  # a token that can read no namespace means `default`
-        _send_when_started(send, "/v1/jobs/", TIMEOUT_S, starts_node=True)
+        _send_when_started(send, routes.GET_JOB.prefix, TIMEOUT_S, starts_node=True)
     return namespace
 
 

@@ -7,21 +7,21 @@ from __future__ import annotations
 
 import asyncio
 import base64
-from collections.abc import AsyncGenerator, Iterator, Mapping
+from collections.abc import AsyncGenerator, Iterator
 from types import TracebackType
 from typing import Final, TypeVar
 
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import call
 from peercron.client.leases import TRANSIENT, ClientLease, Grant, RenewedLease
-from peercron.client.request_encoding import format_duration, name_parameters, name_path, seconds
+from peercron.client.request_encoding import format_duration, name_parameters, seconds
 from peercron.client.session import SessionManager
 from peercron.clock import LeaseClock
 from peercron.core.item_pauses import default_item_pause_ms
 from peercron.errors import LeaseLost, PeercronError, Refused
 from peercron.formats.api import queues as api
 from peercron.formats.api.endpoint import Endpoint, In, NoQuery, Out
-from peercron.system.serialization.json_conversion import JsonValue, StoredValue, from_json, to_json
+from peercron.system.serialization.json_conversion import StoredValue, from_json, to_json
 from peercron.units import Duration
 
 T = TypeVar("T")
@@ -203,15 +203,6 @@ class Delivery:
         Raises Refused (stale_token) if the delivery has expired.
         """
         return float((await _call(self, api.EXTEND, api.ExtendItemsBody(self.token or 0)))["expires_in"])
-
-    async def post(self, action: str, body: Mapping[str, object] | None = None) -> dict[str, JsonValue]:
-        """Send a request with the token of this delivery."""
-        answer: dict[str, JsonValue] = (
-            await self._connection.request(
-                "POST", name_path("queues", self.queue, action), {"token": self.token, **(body or {})}
-            )
-        ).json
-        return answer
 
 
 class Item:

@@ -1,26 +1,23 @@
-"""Encodes requests for the HTTP routes: durations, JSON bodies, and paths of keys, locks, queues, jobs and runs."""
+"""Encodes requests for the HTTP routes: durations, JSON bodies, and the names of keys, locks and queues."""
 
 from __future__ import annotations
 
 import json
 import math
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
-from urllib.parse import quote
 
 from peercron.core.names import DEFAULT_NAMESPACE, Implied
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.caller_headers import IMPLIED_HEADER
 from peercron.formats.api.credentials import split_pin
+from peercron.formats.api.routes import empty_name
 from peercron.system.serialization.json_conversion import to_json
 from peercron.units import DURATION_FORM, Duration, parse_duration_ms
 
 #: The namespace of a name that was written without one.
 IMPLIED_NAMESPACE = Implied(DEFAULT_NAMESPACE)
-#: Text that needs no quoting in a path.
-PLAIN_NAME = re.compile("[A-Za-z0-9_.~-]+")
 #: JSON cannot represent nan and inf. To report where they are, the client searches a value this many levels deep.
 DEPTH_MAX = 100
 
@@ -170,25 +167,6 @@ def revision_header(if_revision: int | None) -> dict[str, str]:
     return {"If-Match": f'"{if_revision}"'} if if_revision else {"If-None-Match": "*"}
 
 
-def key_path(key: str, action: str = "") -> str:
-    """Return the path of a key of the shared state. Without a namespace, the key is in the caller's own.
-
-    >>> key_path("ops:a/b", ":incr")
-    '/v1/state/ops/a%2Fb:incr'
-    """
-    return path_in("state", key_parameters(key)["namespace"], quoted(key_parts(key)[1]) + action)
-
-
-def name_path(kind: str, name: str, action: str = "") -> str:
-    """Return the path of a lock or a queue. Without a namespace, the name is in the caller's own.
-
-    >>> name_path("locks", "reports/db", ":acquire"), name_path("queues", "mail", "/items")
-    ('/v1/locks/reports/db:acquire', '/v1/queues/default/mail/items')
-    """
-    parameters = name_parameters(kind.removesuffix("s"), name)
-    return path_in(kind, parameters["namespace"], quoted(parameters["name"]) + action)
-
-
 def key_parameters(key: str) -> dict[str, str]:
     """Return the path parameters of a key of the shared state. Raises the errors of `key_parts`."""
     namespace, name = key_parts(key)
@@ -220,46 +198,14 @@ def name_parts(what: str, name: str) -> tuple[str, str]:
     return namespace, inner
 
 
-def resource_path(kind: str, name: str, action: str = "") -> str:
-    """Return the path of a resource like a job, a run or a member. `name` includes the namespace, if there is one.
-
-    >>> resource_path("jobs", "ops/beat", ":run")
-    '/v1/jobs/ops%2Fbeat:run'
-    """
-    return f"/v1/{kind}/{quote(checked_name(kind.removesuffix('s'), name), safe='')}{action}"
-
-
-def checked_name(what: str, name: str) -> str:
-    """Return the name. Raises ConfigError if it is empty, or its namespace is. `what` is a word like "job"."""
-    if not all(name.split("/")):
-        raise _empty_name(what, name)
-    return name
-
-
 def _split(what: str, name: str, separator: str) -> tuple[str, str]:
     namespace, found, inner = name.partition(separator)
     parts = (namespace, inner) if found else (DEFAULT_NAMESPACE, name)
     if not all(parts):
-        raise _empty_name(what, name)
+        raise empty_name(what, name)
     return parts
-
-
-def path_in(kind: str, namespace: str, rest: str = "") -> str:
-    """Return a path that has a namespace. `rest` is quoted already."""
-    path = f"/v1/{kind}/{quoted(namespace)}/{rest}"
-    return Implied(path) if isinstance(namespace, Implied) else path
 
 
 def implied_header(path: str) -> dict[str, str]:
     """Return the header that lets the node put the caller's own namespace into the path, if the user has named none."""
     return {IMPLIED_HEADER: "1"} if isinstance(path, Implied) else {}
-
-
-def quoted(part: str) -> str:
-    """Return a part of a path, quoted if necessary. Plain names are returned at once, because `quote` is slow."""
-    return part if PLAIN_NAME.fullmatch(part) else quote(part, safe="")
-
-
-def _empty_name(what: str, given: str) -> ConfigError:
-    both = f"neither the name nor the namespace may be empty, got {given!r:.99}"
-    return ConfigError([Problem(what, both if given else "the name must not be empty")])

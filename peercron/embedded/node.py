@@ -27,6 +27,7 @@ from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
 from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, url_scheme, worker_urls
 from peercron.errors import ConfigError, PeercronError, Problem
+from peercron.formats.api import routes
 from peercron.formats.api.caller_headers import MINIMAL
 from peercron.jobs import AnyJob, Job, registry
 from peercron.system.host.systems import is_linux, require_linux
@@ -313,14 +314,14 @@ class Node:
             return "the node has not started yet; the application's log says why"
         try:
             connection = own_cluster.connect(location, timeout_s)
-            status = connection.request("GET", "/v1/status", headers=MINIMAL).json
+            status = connection.ask(routes.GET_STATUS, headers=MINIMAL)
         except PeercronError as error:
             return str(error)
         if status["leader"] is None:
             return "a majority of its voters must run and reach each other"
         try:
             if self._address is not None:
-                replace(connection, addresses=connection.addresses[:1]).request("GET", "/readyz")
+                replace(connection, addresses=connection.addresses[:1]).request(*routes.IS_READY)
         except PeercronError:
             return "the node of this host has not caught up with it yet"
         return ""

@@ -11,12 +11,12 @@ import threading
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import quote
 
 from peercron.client.own_run import within_attempt
 from peercron.clock import SystemClock
 from peercron.core.param_digests import HAS_LATER_STEPS
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
+from peercron.formats.api import routes
 from peercron.jobs.context import Facts, RunContext, payload_value
 from peercron.jobs.signature_defaults import TakesDefaults
 from peercron.jobs.step_results import results_for_run
@@ -46,7 +46,7 @@ class ClusterClient(TakesDefaults):
         self.variables = environ
         self._retry_s = math.inf if waits_for_cluster else RETRY_S
         self._addresses, self._credential, self._ca = _addresses(environ), environ["PEERCRON_TOKEN"], ca or None
-        self._run_path = f"/v1/runs/{quote(environ['PEERCRON_RUN_ID'], safe='')}"
+        self._run = {"id": environ["PEERCRON_RUN_ID"]}
         self._token = int(environ["PEERCRON_FENCING_TOKEN"])
         self._client: Client | None = None
         self._plain_client: SyncClient | None = None
@@ -66,13 +66,13 @@ class ClusterClient(TakesDefaults):
         Retrying is safe, because storing the same value twice does no harm.
         """
         body = f'{{"token":{self._token},"data":{data}}}'.encode()
-        await self._post_with_retries(f"{self._run_path}:checkpoint", body, self._retry_s)
+        await self._post_with_retries(routes.SAVE_CHECKPOINT.at(self._run).path, body, self._retry_s)
 
     async def report_defaults(self, params: Mapping[str, str], other_names: tuple[str, ...]) -> None:
         """Store the defaults of the attempt's function. Only a job with later steps waits for a leader."""
         body = json.dumps({"token": self._token, "params": params, "other_names": other_names}).encode()
         retry_s = RETRY_S if HAS_LATER_STEPS in self.variables else 0
-        await self._post_with_retries(f"{self._run_path}:defaults", body, retry_s)
+        await self._post_with_retries(routes.REPORT_DEFAULTS.at(self._run).path, body, retry_s)
 
     async def _post_with_retries(self, path: str, body: bytes, retry_s: float) -> None:
         clock, pause_s = SystemClock(), PAUSE_S_MIN

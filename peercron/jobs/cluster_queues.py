@@ -17,11 +17,13 @@ from peercron.client import application, own_cluster
 from peercron.client.errors import more_informative
 from peercron.client.idempotency import Progress, RepeatRule
 from peercron.client.launcher.node_for_calls import start_if_down
-from peercron.client.request_encoding import Request, format_duration, name_path
+from peercron.client.request_encoding import Request, format_duration, name_parameters
 from peercron.clock import Clock, SystemClock
 from peercron.core.names import DEFAULT_NAMESPACE, Implied, short_name
 from peercron.errors import Busy, JobNotFound, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
+from peercron.formats.api import routes
 from peercron.formats.api.caller_headers import MINIMAL
+from peercron.formats.api.routes import Route
 from peercron.jobs.hooks import headers_json
 from peercron.jobs.interfaces import PENDING, Options, Put
 from peercron.jobs.name_clashes import Consumer, check_callee, target_of
@@ -88,7 +90,7 @@ class ClusterQueues:
             body["group"] = options.group
         if delay := options.delay_from(self._clock.wall_ms()):
             body["delay"] = format_duration(delay)
-        answer = self._post(name_path("queues", queue, "/items"), body, options, headers)
+        answer = self._post(routes.PUT_ITEM, queue, body, options, headers)
         return Put(int(answer["id"]), answer.get("added", None if options.key else True))
 
     async def change(self, queue: str, call: int | str, options: Options | None) -> bool:
@@ -99,18 +101,19 @@ class ClusterQueues:
         body: dict[str, object] = {"key": call} if isinstance(call, str) else {"id": int(call)}
         if options is not None:
             body["delay"] = format_duration(options.delay_from(self._clock.wall_ms()))
-        path = name_path("queues", queue, ":cancel" if options is None else ":reschedule")
-        return self._post(path, body, options or Options(), {})["id"] is not None
+        route = routes.CANCEL_ITEM if options is None else routes.RESCHEDULE_ITEM
+        return self._post(route, queue, body, options or Options(), {})["id"] is not None
 
-    def _post(self, path: str, body: object, options: Options, more: dict[str, str]) -> Any:
+    def _post(self, route: Route[Any], queue: str, body: object, options: Options, more: dict[str, str]) -> Any:
         """Send a request. An instant replaces the body's delay, except on a node that is too old to know it."""
         headers = {"Peercron-Call": "1", **more}
         if options.at_ms is not None:
             headers["Peercron-At"] = str(options.at_ms)
-        rule, now_s = RepeatRule("POST", path), self._clock.monotonic()
+        route = route.at(name_parameters("queue", queue))
+        rule, now_s = RepeatRule(*route), self._clock.monotonic()
         if is_recent := now_s < self._progress_until_s:
             rule.learn(self._progress)
-        send = partial(own_cluster.request_under, rule, Request("POST", path, body, headers=headers))
+        send = partial(own_cluster.request_under, rule, Request(*route, body, headers=headers))
         answer = self._repeat(send, now_s + RETRY_S, rule)
         if not is_recent and rule.is_recognized:
             self._progress, self._progress_until_s = rule.progress, now_s + PROGRESS_KEPT_S
@@ -130,8 +133,8 @@ class ClusterQueues:
         until_s = self._clock.monotonic() + RETRY_S
         name = short_name(key) if isinstance(key, Implied) else key
         try:
-            path = f"/v1/jobs/{quote(name, safe='')}"
-            job = self._repeat(partial(_request_for_call, "GET", path, headers=MINIMAL), until_s)
+            route = routes.GET_JOB.at({"name": name})
+            job = self._repeat(partial(_request_for_call, *route, headers=MINIMAL), until_s)
         except (JobNotFound, Refused) as refused:
             if refused.code != "not_found":
                 raise
@@ -161,11 +164,12 @@ class ClusterQueues:
 
     def _ask(self, queue: str, id_: int, until_s: float, poll_s: float) -> CallView:
         """Return the call after at most `poll_s`. Waits for an outage until `until_s`, or RETRY_S if that is past."""
-        path, now_s = name_path("queues", queue, f"/items/{id_}/result"), self._clock.monotonic()
+        route = routes.GET_CALL.at(name_parameters("queue", queue) | {"id": str(id_)})
+        now_s = self._clock.monotonic()
 
         def send() -> Any:
             wait_s = max(0.0, min(poll_s, until_s - self._clock.monotonic()))
-            return own_cluster.request("GET", path, params={"wait": format_duration(wait_s)}, wait_s=wait_s)
+            return own_cluster.request(*route, params={"wait": format_duration(wait_s)}, wait_s=wait_s)
 
         view: CallView = self._repeat(send, min(until_s, now_s + OUTAGE_S_MAX) if until_s > now_s else now_s + RETRY_S)
         return view

@@ -13,22 +13,22 @@ from peercron.client.request_encoding import (
     authorization,
     encode_body,
     format_duration,
-    key_path,
-    name_path,
-    resource_path,
+    key_parameters,
+    name_parameters,
     revision_header,
     seconds,
 )
 from peercron.errors import ConfigError
+from peercron.formats.api import routes
 
 
 @pytest.mark.parametrize(
     ("path", "expected"),
     [
-        (key_path("k"), "/v1/state/default/k"),
-        (key_path("ops:a/b:c", ":incr"), "/v1/state/ops/a%2Fb%3Ac:incr"),
-        (name_path("queues", "a/b c", "/items"), "/v1/queues/a/b%20c/items"),
-        (resource_path("jobs", "ops/beat", ":run"), "/v1/jobs/ops%2Fbeat:run"),
+        (routes.GET_KEY.at(key_parameters("k")).path, "/v1/state/default/k"),
+        (routes.GET_KEY.at(key_parameters("ops:a/b:c")).path, "/v1/state/ops/a%2Fb%3Ac"),
+        (routes.PUT_ITEM.at(name_parameters("queue", "a/b c")).path, "/v1/queues/a/b%20c/items"),
+        (routes.RUN_JOB.of("ops/beat").path, "/v1/jobs/ops%2Fbeat:run"),
     ],
 )
 def test_names_are_quoted_in_paths(path: str, expected: str) -> None:
@@ -42,11 +42,11 @@ ENDLESS.append(ENDLESS)
 @pytest.mark.parametrize(
     ("call", "problem"),
     [
-        (lambda: key_path(""), "key: the name must not be empty"),
-        (lambda: key_path("ops:"), "key: neither the name nor the namespace may be empty, got 'ops:'"),
-        (lambda: key_path(":k"), "key: neither the name nor the namespace may be empty, got ':k'"),
-        (lambda: name_path("locks", "a/b/c"), "lock: must be NAME or NAMESPACE/NAME"),
-        (lambda: resource_path("jobs", "a/"), "job: neither the name nor the namespace may be empty, got 'a/'"),
+        (lambda: key_parameters(""), "key: the name must not be empty"),
+        (lambda: key_parameters("ops:"), "key: neither the name nor the namespace may be empty, got 'ops:'"),
+        (lambda: key_parameters(":k"), "key: neither the name nor the namespace may be empty, got ':k'"),
+        (lambda: name_parameters("lock", "a/b/c"), "lock: must be NAME or NAMESPACE/NAME"),
+        (lambda: routes.GET_JOB.of("a/"), "job: neither the name nor the namespace may be empty, got 'a/'"),
         (lambda: seconds(math.inf), "duration: must be finite, got inf"),
         (lambda: authorization("a\nb"), "token: must be one line of ASCII characters"),
         (lambda: authorization("ä"), "token: must be one line of ASCII characters"),

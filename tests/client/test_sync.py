@@ -422,7 +422,7 @@ def test_the_blocking_classes_have_all_methods_of_the_asyncio_classes() -> None:
         (SyncItem, Item),
     ):
         asynchronous = {name for name, it in vars(inner).items() if inspect.iscoroutinefunction(it) and name[0] != "_"}
-        assert asynchronous - {"extend_if_stale", "post", "begin", "end"} <= vars(wrapper).keys()
+        assert asynchronous - {"extend_if_stale", "begin", "end"} <= vars(wrapper).keys()
     assert inspect.signature(SyncState.put) == inspect.signature(State.put)
     assert list(inspect.signature(SyncClient.__init__).parameters) == list(inspect.signature(Client).parameters)
 

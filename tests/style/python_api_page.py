@@ -43,7 +43,7 @@ _WITH_ATTRIBUTES = {"Job", "Pool", "RecordedCall"}
 _LEFT_OUT = {
     "Node": {"running_addresses"},
     "RunContext": {"cancel"},
-    "Delivery": {"extend_if_stale", "post"},
+    "Delivery": {"extend_if_stale"},
     "Item": {"begin", "end", "settle"},
     "LocalCluster": {"do", "changed"},
 }

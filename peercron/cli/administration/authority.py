@@ -12,6 +12,7 @@ import click
 from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import print_record
 from peercron.errors import Refused
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.client import Connection
@@ -75,12 +76,12 @@ def authorities_of(connection: Connection) -> dict[str, str]:
 
     The result is empty without `--tls auto`. Addresses without TLS are not asked, because anyone could answer there.
     """
-    from peercron.system.net.tls.pinned_authority import PATH, authorities_in
+    from peercron.system.net.tls.pinned_authority import authorities_in
 
     if not (addresses := [url for url in connection.addresses if url.lower().startswith("https:")]):
         return {}
     try:
-        return authorities_in(replace(connection, addresses=addresses).request("GET", PATH).body)
+        return authorities_in(replace(connection, addresses=addresses).request(*routes.GET_AUTHORITY).body)
     except Refused as error:
         if error.code != "not_found":
             raise

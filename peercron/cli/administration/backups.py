@@ -15,12 +15,12 @@ from peercron.cli.output import Column, format_instant, print_data_line, print_l
 from peercron.cli.progress import format_size, progress_line
 from peercron.client.backup_files import FOLDER, backup_view, is_backup_name, newest_first, read_folder
 from peercron.errors import PeercronError, Refused, Unreachable
+from peercron.formats.api import routes
 from peercron.system.text.control_characters import printable
 
 if TYPE_CHECKING:
-    from peercron.formats.api.snapshots import NodeBackups
+    pass
 
-PATH = "/v1/backups"
 #: If a node sends nothing of a backup for this long, the node has died or hangs.
 SILENCE_S = 60.0
 
@@ -35,7 +35,7 @@ class Listing(NamedTuple):
 def of_cluster(options: Options) -> Listing:
     """Return the backups of all members. `nodes` of a row has the members that can read the file."""
     try:
-        nodes: list[NodeBackups] = options.connection().request("GET", PATH).json["nodes"]
+        nodes = options.connection().ask(routes.LIST_BACKUPS)["nodes"]
     except Unreachable as error:
         error.add_note("without a node, name its data directory or --backup-dir: peercron snapshot list DIR")
         raise
@@ -117,7 +117,7 @@ def local_copy(options: Options, file: Path) -> Iterator[Path]:
         try:
             copy = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="peercron-")), name)
             pieces = options.connection().stream(
-                f"{PATH}/{name}", params={"node": row["nodes"][0]}, silence_s=SILENCE_S
+                routes.GET_BACKUP.of(name).path, params={"node": row["nodes"][0]}, silence_s=SILENCE_S
             )
             with copy.open("wb") as written, progress_line("fetching", row["size"]) as counting:
                 written.writelines(counting(pieces))

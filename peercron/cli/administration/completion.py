@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, TypeVar
 
@@ -10,26 +10,28 @@ import click
 
 from peercron.cli.name_hints import name_of
 from peercron.cli.options import options_of
+from peercron.formats.api import routes
+from peercron.formats.api.routes import Route
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-#: Says for each command group how to fetch the names for shell completion. Each value has the HTTP path,
+#: Says for each command group how to fetch the names for shell completion. Each value has the route,
 #: the key of the list in the response, and the field that holds the name.
-LISTS: Final = MappingProxyType(
+LISTS: Final[Mapping[str, tuple[Route[Any], str, str]]] = MappingProxyType(
     {
-        "job": ("/v1/overview/jobs", "jobs", "key"),
-        "run": ("/v1/runs", "runs", "id"),
-        "flow": ("/v1/flows", "flows", "id"),
-        "queue": ("/v1/queues", "queues", "name"),
-        "lock": ("/v1/locks", "locks", "name"),
-        "member": ("/v1/members", "members", "name"),
-        "worker": ("/v1/workers", "workers", "name"),
-        "calendar": ("/v1/calendars", "calendars", "name"),
-        "pool": ("/v1/pools", "pools", "name"),
-        "secret": ("/v1/secrets", "secrets", "name"),
-        "namespace": ("/v1/namespaces", "namespaces", "name"),
-        "token": ("/v1/tokens", "tokens", "name"),
-        "channel": ("/v1/channels", "channels", "name"),
+        "job": (routes.LIST_JOB_SUMMARIES, "jobs", "key"),
+        "run": (routes.LIST_RUNS, "runs", "id"),
+        "flow": (routes.LIST_FLOWS, "flows", "id"),
+        "queue": (routes.LIST_QUEUES, "queues", "name"),
+        "lock": (routes.LIST_LOCKS, "locks", "name"),
+        "member": (routes.LIST_MEMBERS, "members", "name"),
+        "worker": (routes.LIST_WORKERS, "workers", "name"),
+        "calendar": (routes.LIST_CALENDARS, "calendars", "name"),
+        "pool": (routes.LIST_POOLS, "pools", "name"),
+        "secret": (routes.LIST_SECRETS, "secrets", "name"),
+        "namespace": (routes.LIST_NAMESPACE_SETTINGS, "namespaces", "name"),
+        "token": (routes.LIST_TOKENS, "tokens", "name"),
+        "channel": (routes.LIST_CHANNELS, "channels", "name"),
     }
 )
 #: Command group -> what its arguments name.
@@ -71,14 +73,14 @@ def complete_channel(ctx: click.Context, param: click.Parameter, incomplete: str
 
 def complete_group(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Return the groups of workers that begin with `incomplete`."""
-    return _names(ctx, incomplete, "/v1/workers", "groups", "name")
+    return _names(ctx, incomplete, routes.LIST_WORKERS, "groups", "name")
 
 
-def _names(ctx: click.Context, incomplete: str, path: str, key: str, field: str) -> list[str]:
+def _names(ctx: click.Context, incomplete: str, route: Route[Any], key: str, field: str) -> list[str]:
     options = options_of(ctx)
     options.timeout_s, options.stale = TIMEOUT_S, True
     try:
-        rows = options.get(path, **({"name": f"{incomplete}*", "limit": NAMES_MAX} if key == "workers" else {}))[key]
+        rows = options.get(route, **({"name": f"{incomplete}*", "limit": NAMES_MAX} if key == "workers" else {}))[key]
     except Exception:  # noqa: BLE001 an error message would garble the line that the user is typing
         return []
     found = {_short_name(row, field) for row in rows}

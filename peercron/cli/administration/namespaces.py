@@ -10,8 +10,9 @@ from peercron.cli.administration.completion import named
 from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_line, print_message, print_record, printed_rows
-from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import NAMESPACE_SCOPES
+from peercron.formats.api import routes
+from peercron.formats.api.routes import checked_name
 
 if TYPE_CHECKING:
     from peercron.formats.api.namespaces import NamespaceSettings
@@ -31,6 +32,8 @@ _COLUMNS: tuple[Column[NamespaceSettings], ...] = (
 )
 namespace = table_group(
     "namespace",
+    routes.LIST_NAMESPACE_SETTINGS,
+    routes.DELETE_NAMESPACE,
     "Manage the namespaces of teams. A caller with a scope like jobs@shop can run jobs only on the workers of that "
     "namespace. Other namespaces need no settings, and are not listed here.",
     _COLUMNS,

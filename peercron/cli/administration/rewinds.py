@@ -26,10 +26,10 @@ def rewind(dry_run: bool, yes: bool) -> None:
     twice.
     """
     from peercron.formats.api import rewinds as api
-    from peercron.formats.api.endpoint import NoFields
+    from peercron.formats.api.endpoint import NoFields, NoQuery
 
     options = options_of()
-    view: RewindView = options.get(api.PREVIEW.path)
+    view = options.call(api.PREVIEW, NoQuery(), params=options.read_params)
     if options.for_people:
         print_record(options, view, _lines(options, view))
     if not view["ahead_ms"]:

@@ -19,6 +19,7 @@ from peercron.cli.output import print_line, print_record
 from peercron.cli.progress import format_size, progress_line
 from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.errors import OutcomeUnknown, PeercronError, Refused
+from peercron.formats.api import routes
 from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader
 from peercron.system.host.atomic_files import atomic_file
 from peercron.system.host.file_status import exists
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from peercron.client.blocking_connection import Upload
     from peercron.formats.api.snapshots import Restored, RestorePreview
 
-PATH = "/v1/snapshot"
 PIECE_BYTES = 256 * 1024
 #: If a node sends nothing for this long while a snapshot is saved, the node has died or hangs.
 SILENCE_S = 60.0
@@ -72,7 +72,9 @@ def save(file: Path, force: bool) -> None:
         raise PeercronError(f"cannot write {file}: it exists; --force overwrites it")
     try:
         with atomic_file(file, durable=True, shared_folder=True) as written:
-            pieces = options.connection().stream(PATH, params=options.read_params, silence_s=SILENCE_S)
+            pieces = options.connection().stream(
+                routes.SAVE_SNAPSHOT.path, params=options.read_params, silence_s=SILENCE_S
+            )
             with progress_line("saving") as counting:
                 written.writelines(counting(pieces))
             written.flush()
@@ -147,7 +149,7 @@ def _preview(options: Options, file: Path, *, paused: bool, is_needed: bool) -> 
     try:
         with _body(file, "checking") as body:
             answer = options.connection().upload(
-                f"{PATH}:preview", body, params=params, answer_s=RESTORE_S, again=True, method="POST"
+                routes.PREVIEW_RESTORE.path, body, params=params, answer_s=RESTORE_S, again=True, method="POST"
             )
     except (Refused, OutcomeUnknown) as error:
         if is_needed or (isinstance(error, Refused) and error.code != "internal"):
@@ -166,7 +168,9 @@ def _restore(
     try:
         # Without --force a repeated restore does no harm, because a cluster that has data refuses it.
         with _body(file, "sending") as body:
-            answer = options.connection().upload(PATH, body, params=params, answer_s=RESTORE_S, again=not force)
+            answer = options.connection().upload(
+                routes.RESTORE_SNAPSHOT.path, body, params=params, answer_s=RESTORE_S, again=not force
+            )
     except Refused as error:
         if error.code != "conflict" or force:
             raise

@@ -17,14 +17,15 @@ from peercron.cli.errors import conflict_advice
 from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import Column, Row, format_instant, print_line, print_message, print_record, print_rows
 from peercron.cli.service_steps import print_steps
-from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope, parse_scopes
 from peercron.core.service_steps import Action, ServiceStep
 from peercron.errors import OutcomeUnknown, PeercronError
+from peercron.formats.api import routes
+from peercron.formats.api.routes import checked_name
 from peercron.system.host.atomic_files import sync_folder
 
 if TYPE_CHECKING:
-    from peercron.formats.api.tokens import TokenList, TokenView
+    from peercron.formats.api.tokens import TokenView
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -172,7 +173,7 @@ def _print_token(options: Options, row: Row, secret: str) -> None:
 def list_tokens(secret_file: str | None, cluster: str) -> None:
     """List all tokens with their scopes and expiry."""
     options = _with_root_access(options_of(), secret_file, cluster)
-    listed: TokenList = options.get("/v1/tokens")
+    listed = options.get(routes.LIST_TOKENS)
     columns: tuple[Column[TokenView], ...] = (
         Column("TOKEN", lambda row: row["name"]),
         Column("SCOPES", lambda row: ",".join(row["scopes"]) + _group(row)),

@@ -10,6 +10,7 @@ from peercron.cli.instant_options import until_option
 from peercron.cli.jobs.active_runs import note_on_cluster
 from peercron.cli.options import Options, common, duration, options_of
 from peercron.cli.output import print_message, print_record
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.formats.api.cluster import Status
@@ -29,7 +30,7 @@ def pause(for_: float | None, until: str | None) -> None:
     from peercron.formats.api import cluster as api
 
     options = options_of()
-    before = options.connection().request("GET", "/v1/status").json if options.for_people else None
+    before = options.connection().ask(routes.GET_STATUS) if options.for_people else None
     status = options.call(api.PAUSE, api.ClusterPauseBody(for_, until))
     print_record(options, status, (), name="cluster")
     end = options.zone.phrase(until) if (until := status.get("paused_until")) else "`peercron resume`"

@@ -14,13 +14,14 @@ from peercron.cli.cluster import handover
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
 from peercron.cli.output import Column, Row, print_line, print_message, print_record, print_rows, short_duration
 from peercron.cli.service_steps import print_steps
-from peercron.client.request_encoding import checked_name
 from peercron.core.service_steps import JOIN, JOIN_ANEW
 from peercron.errors import PeercronError, Refused
+from peercron.formats.api import routes
+from peercron.formats.api.routes import checked_name
 from peercron.units import counted
 
 if TYPE_CHECKING:
-    from peercron.formats.api.members import Handover, MemberList, MemberView
+    from peercron.formats.api.members import Handover, MemberView
 
 #: Pause between two questions of `drain --wait`.
 DRAIN_POLL_S: Final = 0.5
@@ -87,7 +88,7 @@ def list_members() -> None:
     BEHIND is the number of log entries that a member has not received yet.
     """
     options = options_of()
-    listed: MemberList = options.get("/v1/members")
+    listed = options.get(routes.LIST_MEMBERS)
     print_rows(options, listed["members"], COLUMNS)
 
 
@@ -173,7 +174,7 @@ def _drained(options: Options, name: str) -> Iterator[None]:
     from peercron.formats.api import members as api
     from peercron.formats.api.endpoint import NoQuery
 
-    listed: MemberList = options.get("/v1/members")
+    listed = options.get(routes.LIST_MEMBERS)
     if any(row["name"] == name and row.get("drained") for row in listed["members"]):
         yield
         return
@@ -277,7 +278,7 @@ def _wait_until_idle(options: Options, row: MemberView) -> MemberView:
             print_line(f"waiting: {why}; if its host is off: peercron member confirm-down {row['name']}", err=True)
         was_online = is_online
         time.sleep(DRAIN_POLL_S)  # noqa: TID251 - the command line has no event loop
-        listed: MemberList = options.get("/v1/members")
+        listed = options.get(routes.LIST_MEMBERS)
         found = next((each for each in listed["members"] if each["id"] == row["id"]), None)
         if found is None or not found.get("drained"):
             raise Refused("conflict", f"the wait for {row['name']} has ended early: it was undrained or removed")

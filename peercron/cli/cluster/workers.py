@@ -24,18 +24,17 @@ from peercron.cli.output import (
     printed_rows,
 )
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import resource_path
 from peercron.cli.service_steps import print_steps
-from peercron.client.request_encoding import checked_name
 from peercron.core.names import DEFAULT_NAMESPACE
 from peercron.core.service_steps import JOIN_ANEW
 from peercron.errors import Refused
+from peercron.formats.api import routes
+from peercron.formats.api.routes import checked_name
 from peercron.units import counted, format_duration
 
 if TYPE_CHECKING:
-    from peercron.formats.api.workers import WorkerCounts, WorkerGroup, WorkerList, WorkerSummary, WorkerView
+    from peercron.formats.api.workers import WorkerCounts, WorkerGroup, WorkerSummary, WorkerView
 
-PATH: Final = "/v1/workers"
 #: Without a filter, the table of `worker list` has all workers up to this number. Of more, it has only lost ones.
 LISTED_UNASKED: Final = 20
 _NO_GROUP_OPTION: Final = (
@@ -145,9 +144,9 @@ def list_workers(group: str | None, state: str | None, name: str | None, tag: st
     options = options_of()
     filters = {key: text for key, text in (("group", group), ("state", state), ("name", name), ("tag", tag)) if text}
     if options.output not in ("table", "wide"):
-        print_pages(options, pages(options, PATH, "workers", filters), ())
+        print_pages(options, pages(options, routes.LIST_WORKERS, "workers", filters), ())
         return
-    first: WorkerList = options.get(PATH, **filters, limit=LISTED_UNASKED)
+    first = options.get(routes.LIST_WORKERS, **filters, limit=LISTED_UNASKED)
     if not first["group_count"]:
         none = f"group {group} has no workers" if group else "the cluster has no workers"
         if options.own_namespace != DEFAULT_NAMESPACE:
@@ -162,9 +161,11 @@ def list_workers(group: str | None, state: str | None, name: str | None, tag: st
     if "next" in first and not (filters or wants_all):
         _print_lost(options, first)
         if "faults" in first["workers"][0]:
-            _print_faults(options, options.get(PATH, state="faulty", limit=LISTED_UNASKED + 1)["workers"])
+            _print_faults(
+                options, options.get(routes.LIST_WORKERS, state="faulty", limit=LISTED_UNASKED + 1)["workers"]
+            )
     elif first["matching"]:
-        rest: Iterator[list[WorkerView]] = pages(options, PATH, "workers", filters)
+        rest: Iterator[list[WorkerView]] = pages(options, routes.LIST_WORKERS, "workers", filters)
         rows = [*chain.from_iterable(rest)] if "next" in first else first["workers"]
         print_pages(options, (rows,), _columns(options))
         _print_faults(options, rows)
@@ -174,7 +175,7 @@ def list_workers(group: str | None, state: str | None, name: str | None, tag: st
 
 def _print_lost(options: Options, summary: WorkerSummary) -> None:
     if summary["counts"]["lost"]:
-        lost: WorkerList = options.get(PATH, state="lost", limit=LISTED_UNASKED)
+        lost = options.get(routes.LIST_WORKERS, state="lost", limit=LISTED_UNASKED)
         print_rows(options, lost["workers"], _columns(options))
         if more := lost["matching"] - len(lost["workers"]):
             print_message(options, f"and {counted(more, 'more lost worker')}")
@@ -205,7 +206,7 @@ def show(name: str) -> None:
     from peercron.system.text.control_characters import printable
 
     options = options_of()
-    row: WorkerView = options.get(resource_path("workers", name))
+    row = options.get(routes.GET_WORKER.of(name))
     lines = [
         ("worker", row["name"]),
         ("id", row["id"]),
@@ -267,7 +268,7 @@ def _wait_until_idle(options: Options, row: WorkerView) -> WorkerView:
     """Return the row of a drained worker when it has no live attempt. Raises Refused if its drain ends first."""
     while row["running"]:
         time.sleep(DRAIN_POLL_S)  # noqa: TID251 - the command line has no event loop
-        row = options.get(resource_path("workers", row["id"]))
+        row = options.get(routes.GET_WORKER.of(row["id"]))
         if not row["drained"]:
             raise Refused("conflict", f"the wait for {row['name']} has ended early: it was undrained")
     return row
@@ -294,7 +295,7 @@ def remove(name: str | None, offline: bool, group: str | None, yes: bool) -> Non
 
     options = options_of()
     if offline and group and not name:
-        listed: WorkerList = options.get(PATH, group=group, state="offline", limit=1)
+        listed = options.get(routes.LIST_WORKERS, group=group, state="offline", limit=1)
         confirm(f"remove {counted(listed['matching'], 'offline worker')} of group {group} for good?", yes=yes)
         many = options.call(api.REMOVE_OFFLINE, api.RemoveOfflineBody(group))
         print_result(options, many, f"{counted(many['removed'], 'offline worker')} of group {group} removed", "group")

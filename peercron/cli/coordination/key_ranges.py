@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from peercron.cli.pagination import pages
 from peercron.cli.resumed_streams import watch_keys
 from peercron.client.key_prefixes import KeyRange, OpenRanges
-from peercron.client.request_encoding import path_in
 from peercron.errors import Refused
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -23,9 +23,9 @@ def list_ranges(options: Options, ranges: tuple[KeyRange, ...]) -> Iterator[list
     """Yield the keys page by page, one range after the other. There is an empty page only if there are no keys."""
     open_ranges, is_empty = OpenRanges(ranges), True
     for keys in ranges:
-        path = path_in("state", keys.namespace)
+        route = routes.LIST_KEYS.at({"namespace": keys.namespace})
         try:
-            for page in filter(None, pages(options, path, "keys", {"prefix": keys.prefix})):
+            for page in filter(None, pages(options, route, "keys", {"prefix": keys.prefix})):
                 is_empty = False
                 yield [{**row, "key": keys.lead + row["key"]} for row in page]  # type: ignore[typeddict-item]
         except Refused as error:

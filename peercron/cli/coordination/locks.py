@@ -19,8 +19,8 @@ from peercron.cli.output import (
     with_full_names,
 )
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import lock_path
 from peercron.client.request_encoding import name_parameters
+from peercron.formats.api import routes
 from peercron.system.host.systems import require_linux
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def list_locks(namespace: str | None) -> None:
     """List the locks that are held or waited for. Without NAMESPACE, list those of all namespaces."""
     options = options_of()
     listed: Iterator[list[LockView]] = pages(
-        options, "/v1/locks", "locks", {"namespace": namespace} if namespace else {}
+        options, routes.LIST_LOCKS, "locks", {"namespace": namespace} if namespace else {}
     )
     columns: tuple[Column[LockView], ...] = (
         Column("LOCK", _name),
@@ -69,7 +69,7 @@ def list_locks(namespace: str | None) -> None:
 def show(name: str) -> None:
     """Show the holders of a lock, and the queue of waiting owners."""
     options = options_of()
-    row: LockView = options.get(lock_path(name))
+    row = options.get(routes.GET_LOCK.at(name_parameters("lock", name)))
     options.found_nothing = not row["kind"]
     waiting = enumerate(row["line"], 1)
     lost = enumerate(row["lost"], 1)

@@ -26,10 +26,10 @@ from peercron.cli.output import (
     with_full_names,
 )
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import queue_path
 from peercron.client.request_encoding import format_duration, name_parameters
 from peercron.clock import SystemClock
 from peercron.errors import Refused
+from peercron.formats.api import routes
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
         ItemBody,
         ItemChanged,
         ItemView,
-        Peeked,
         PeekedItem,
         QueueView,
         ReceiveBody,
@@ -79,7 +78,7 @@ def _milliseconds(duration_s: float | None) -> str | None:
 def list_queues(namespace: str | None) -> None:
     """List all queues with their item counts."""
     options = options_of()
-    listed: Iterator[list[QueueView]] = pages(options, "/v1/queues", "queues", {"namespace": namespace})
+    listed: Iterator[list[QueueView]] = pages(options, routes.LIST_QUEUES, "queues", {"namespace": namespace})
     columns: tuple[Column[QueueView], ...] = (
         Column("QUEUE", lambda row: short_name(f"{row['namespace']}/{row['name']}")),
         Column("ITEMS", lambda row: str(row["items"])),
@@ -323,7 +322,7 @@ def _print_settled(row: Settled, result: str) -> None:
 def peek(name: str, count: int) -> None:
     """Show the next items of a queue without receiving them."""
     options = options_of()
-    peeked: Peeked = options.get(queue_path(name, "/items"), limit=count)
+    peeked = options.get(routes.PEEK_ITEMS.at(_path(name)), limit=count)
     has_groups = any(item["group"] for item in peeked["items"])
     columns = [replace(each, wide=False) if has_groups and each.title == "GROUP" else each for each in _PEEK_COLUMNS]
     print_rows(options, peeked["items"], columns, name="id")

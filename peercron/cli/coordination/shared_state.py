@@ -14,12 +14,12 @@ from peercron.cli.errors import conflict_advice
 from peercron.cli.name_hints import name_of
 from peercron.cli.options import common, duration, options_of
 from peercron.cli.output import Column, print_data_line, print_pages, print_record, print_result
-from peercron.cli.route_paths import key_path
 from peercron.client.key_prefixes import KeyRange, key_ranges
 from peercron.client.request_encoding import format_duration, key_parameters, revision_header
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
-    from peercron.formats.api.shared_state import KeyEntry, Written
+    from peercron.formats.api.shared_state import KeyEntry
     from peercron.formats.api.streams import KeyChange
 
 #: Advice for conflicts. Here a conflict always means that the key does not have the revision that the user gave.
@@ -44,7 +44,7 @@ def state() -> None:
 def get(key: str) -> None:
     """Print the value of a key, byte for byte."""
     options = options_of()
-    value = options.connection().request("GET", key_path(key), params=options.read_params).body
+    value = options.connection().request(*routes.GET_KEY.at(key_parameters(key)), params=options.read_params).body
     # On a terminal, add a final newline if it is missing, so that the shell prompt starts on its own line.
     end = b"\n" if sys.stdout.isatty() and not value.endswith(b"\n") else b""
     sys.stdout.buffer.write(value + end)
@@ -87,9 +87,8 @@ def _put(key: str, value: str | None, if_revision: int | None, ttl: float | None
     content = value.encode() if value is not None else sys.stdin.buffer.read()
     params, headers = {} if ttl is None else {"ttl": format_duration(ttl)}, revision_header(if_revision)
     with conflict_advice(_WRONG_REVISION):
-        answer: Written = (
-            options.connection().request("PUT", key_path(key), content, params=params, headers=headers).json
-        )
+        route = routes.PUT_KEY.at(key_parameters(key))
+        answer = options.connection().ask(route, content, params=params, headers=headers)
     print_result(options, answer, f"{key} is at revision {answer['revision']}", name="revision")
 
 

@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Final, cast
 
 from peercron.cli.options import Options
 from peercron.cli.output import short_name
-from peercron.cli.route_paths import job_path, run_parameters
+from peercron.cli.route_paths import run_parameters
 from peercron.errors import PeercronError, Refused
+from peercron.formats.api import routes
 from peercron.units import counted
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs import JobView
-    from peercron.formats.api.runs import RunList, RunView
+    from peercron.formats.api.runs import RunView
 
 #: The longest page of the API. A job has far fewer live runs; see `core.limits.LIVE_RUNS_PER_JOB_MAX`.
 RUNS_PER_READ: Final = 1_000
@@ -35,7 +36,7 @@ def note_on_job(job: JobView) -> str:
 
 def nothing_cancelled(options: Options, name: str) -> str:
     """Return why no run of this job was cancelled."""
-    return _OF_SLICES if _runs_unreported(options.get(job_path(name))) else f'job "{name}" has no active run'
+    return _OF_SLICES if _runs_unreported(options.get(routes.GET_JOB.of(name))) else f'job "{name}" has no active run'
 
 
 def _runs_unreported(job: JobView) -> bool:
@@ -46,7 +47,7 @@ def _runs_unreported(job: JobView) -> bool:
 def note_on_cluster(options: Options) -> str:
     """Return what goes on although the cluster is paused. Empty: nothing does."""
     with suppress(PeercronError):  # the pause holds, and must not look as if it had failed
-        if not any(options.get("/v1/runs", state=state, limit=1)["runs"] for state in ("running", "queued")):
+        if not any(options.get(routes.LIST_RUNS, state=state, limit=1)["runs"] for state in ("running", "queued")):
             return ""
     return "active runs go on, with their retries; to stop those of a job: peercron run cancel --job NAME"
 
@@ -56,8 +57,8 @@ def cancel_runs_of(options: Options, job: str) -> Iterator[RunView]:
     from peercron.formats.api import runs as api
     from peercron.formats.api.endpoint import NoFields
 
-    options.get(job_path(job))  # refuses an unknown job
-    page: RunList = options.get("/v1/runs", job=job, limit=RUNS_PER_READ)
+    options.get(routes.GET_JOB.of(job))  # refuses an unknown job
+    page = options.get(routes.LIST_RUNS, job=job, limit=RUNS_PER_READ)
     active = [run for run in page["runs"] if run["finished_at"] is None]
     for run in sorted(active, key=lambda run: run["state"] != "queued"):
         try:

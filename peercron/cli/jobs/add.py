@@ -15,14 +15,14 @@ from peercron.cli.jobs.older_nodes import upgrade_advice
 from peercron.cli.jobs.scripts import script_option
 from peercron.cli.options import PATH, Options, common, name_and_value, options_of
 from peercron.cli.output import in_zone, instant_in_words, print_message, print_record
-from peercron.cli.route_paths import job_path
 from peercron.clock import SystemClock
 from peercron.core.names import is_valid_name
 from peercron.errors import Refused
+from peercron.formats.api import routes
 from peercron.system.host.timezone import zone_of_host
 
 if TYPE_CHECKING:
-    from peercron.formats.api.jobs import JobView, Slot, Slots
+    from peercron.formats.api.jobs import JobView, Slot
 
 
 #: To find the next run of a new job, `job add` looks at no more than this many upcoming slots.
@@ -228,10 +228,10 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     """  # noqa: D301 - \b is a marker of click
     options = options_of()
     definition = _definition(name, words, given | _instants(options, given))
-    method, path = ("PUT", job_path(name)) if replace else ("POST", "/v1/jobs")
+    route = routes.PUT_JOB.of(name) if replace else routes.CREATE_JOB
     try:
         with upgrade_advice({"jobs": [definition]}):
-            answer = options.connection().request(method, path, definition)
+            answer = options.connection().request(*route, definition)
     except Refused as error:
         _note_missing_jobs(options, definition, error)
         if error.code != "conflict" or replace:
@@ -244,7 +244,7 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
         return
     version = f"revision {row['revision_number']}, index {answer.headers['peercron-index']}"
     print_message(options, f'job "{row["name"]}" saved ({version})')
-    slots: Slots = options.get(job_path(row["key"], "/next"), n=SLOTS_SEARCHED)
+    slots = options.get(routes.LIST_NEXT_SLOTS.of(row["key"]), n=SLOTS_SEARCHED)
     if "in_words" in row:
         print_message(options, f"runs {in_zone(row['in_words'])}")
     print_notes(options, "note: ", [*_note_on_utc(definition, row), *row.get("notes", ())])

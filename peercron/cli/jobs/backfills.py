@@ -103,7 +103,7 @@ def _follow(options: Options, backfill_id: str) -> BackfillView:
 
     path, params, printed = path_of(api.GET, {"id": backfill_id}), dict[str, str](), ""
     while True:
-        answer = options.connection().request("GET", path, params=params, answer_s=WAIT_S)
+        answer = options.connection().request(api.GET.method, path, params=params, answer_s=WAIT_S)
         row: BackfillView = answer.json
         if row["finished_at"] is not None:
             return row

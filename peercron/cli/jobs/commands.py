@@ -44,8 +44,9 @@ from peercron.cli.output import (
     uses_colors,
 )
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import job_parameters, job_path
+from peercron.cli.route_paths import job_parameters
 from peercron.errors import Refused
+from peercron.formats.api import routes
 from peercron.system.host.timezone import zone_of_host
 from peercron.system.redaction.credentials import without_passwords
 from peercron.units import counted
@@ -54,12 +55,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from peercron.formats.api.endpoint import Endpoint, In
-    from peercron.formats.api.health_checks import HealthList
-    from peercron.formats.api.history import History
-    from peercron.formats.api.jobs import Backfilled, JobView, Slot, Slots
-    from peercron.formats.api.overview import UpcomingMinute, UpcomingSlots
-    from peercron.formats.api.runs import RunList
-    from peercron.formats.api.slice_mode import SliceEntry, Slices
+    from peercron.formats.api.jobs import Backfilled, JobView, Slot
+    from peercron.formats.api.overview import UpcomingMinute
+    from peercron.formats.api.slice_mode import SliceEntry
 
 
 #: Maps each value of `job list --state` to a function that returns whether a job is in that state.
@@ -121,7 +119,7 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
         Column("REVISION", lambda row: str(row["revision_number"]), wide=True),
     )
     found: Iterator[list[JobView]] = pages(
-        options, "/v1/jobs", "jobs", {key: value for key, value in filters.items() if value}
+        options, routes.LIST_JOBS, "jobs", {key: value for key, value in filters.items() if value}
     )
     if state is not None:
         found = ([row for row in page if STATES[state](row)] for page in found)
@@ -131,7 +129,7 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
 
 
 def all_jobs(options: Options) -> list[JobView]:
-    return list(chain.from_iterable(pages(options, "/v1/jobs", "jobs")))
+    return list(chain.from_iterable(pages(options, routes.LIST_JOBS, "jobs")))
 
 
 def _kind(row: JobView) -> str:
@@ -182,7 +180,7 @@ def _last(row: JobView, options: Options) -> str:
 def show(name: str) -> None:
     """Show the definition and the state of one job."""
     options = options_of()
-    row: JobView = options.get(job_path(name))
+    row = options.get(routes.GET_JOB.of(name))
     options.use_zone(zone_of(row))
     hidden: tuple[str, ...] = ("last", "next", "name", "namespace", "key")
     hidden += ("params", "declared_params") if "declared_params" in row else ()
@@ -191,7 +189,7 @@ def show(name: str) -> None:
     if "references" in (http := row.get("http", {})):
         lines = [(key, _value_text(_with_references(http)) if key == "http" else text) for key, text in lines]
     if options.for_people and row.get("checks"):
-        checks: HealthList = options.get("/v1/health", job=row["key"])
+        checks = options.get(routes.LIST_HEALTH, job=row["key"])
         health = summary_by_node(checks["health"], of_one_job=True)
         lines += [(f"health of {node}", summary) for node, summary in health.items()]
     last = row.get("last")
@@ -235,7 +233,7 @@ def next_slots(name: str | None, count: int) -> None:
     if name is None:
         _crowded_minutes(options, count)
         return
-    answer: Slots = options.get(job_path(name, "/next"), n=count)
+    answer = options.get(routes.LIST_NEXT_SLOTS.of(name), n=count)
     slots = answer["next"]
     options.use_zone(answer["timezone"])
     columns: list[Column[Slot]] = [Column("LOCAL", lambda row: f"{row['local']}  {answer['timezone']}")]
@@ -256,7 +254,7 @@ def next_slots(name: str | None, count: int) -> None:
 
 
 def _crowded_minutes(options: Options, count: int) -> None:
-    answer: UpcomingSlots = options.get("/v1/overview/slots")
+    answer = options.get(routes.LIST_UPCOMING_SLOTS)
     minutes = sorted(answer["minutes"], key=lambda row: (-row["slots"], row["at"]))[:count]
     columns: tuple[Column[UpcomingMinute], ...] = (
         Column("MINUTE", lambda row: format_instant(row["at"], options)),
@@ -279,7 +277,7 @@ def _has_more(minute: UpcomingMinute) -> bool:
 def runs(name: str, count: int) -> None:
     """List the runs of one job, newest first."""
     options = options_of()
-    page: RunList = options.get(job_path(name, "/runs"), limit=count)
+    page = options.get(routes.LIST_RUNS_OF_JOB.of(name), limit=count)
     print_rows(options, page["runs"], run_columns(options), name="id")
 
 
@@ -294,8 +292,8 @@ def logs(name: str, follow: bool, times: bool) -> int:
 
     options = options_of()
     if follow:
-        follow_job(options, job_path(name, "/runs"), times=times)
-    page: RunList = options.get(job_path(name, "/runs"), limit=1)
+        follow_job(options, name, times=times)
+    page = options.get(routes.LIST_RUNS_OF_JOB.of(name), limit=1)
     if run_id := page["runs"][0]["id"] if page["runs"] else _newest_in_history(options, name):
         return OK if print_output(options, run_id, times=times) else DEGRADED
     click.echo(f'job "{name}" has not run yet', err=True)
@@ -306,7 +304,7 @@ def _newest_in_history(options: Options, name: str) -> str:
     """Return the id of a job's newest run that a restore or a recovery has taken from the state. Empty: none."""
     states = "succeeded,failed,timed_out"
     try:
-        page: History = options.get("/v1/history", job=name, state=states, since="1970-01-01T00:00:00Z", limit=1)
+        page = options.get(routes.LIST_HISTORY, job=name, state=states, since="1970-01-01T00:00:00Z", limit=1)
     except Refused as refused:
         if refused.code != "not_found":
             raise
@@ -339,7 +337,7 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
     options = options_of()
     given = dict(name_and_value(text, "--param") for text in params)
     if given:
-        warn_of_unknown(options.get(job_path(name)), given)
+        warn_of_unknown(options.get(routes.GET_JOB.of(name)), given)
     if wait is not None and not follow:
         click.echo("warning: --wait alone does not wait for the run; add --follow", err=True)
     row = options.call(api.RUN, api.RunBody({**given}), job_parameters(name))
@@ -452,7 +450,7 @@ def _change_each(names: tuple[str, ...], endpoint: Endpoint[In, JobView], body: 
     with printed_rows(options) as rows:
         for name in names:
             may_replace = result == "paused" and options.for_people
-            before = options.connection().request("GET", job_path(name)).json if may_replace else None
+            before = options.connection().ask(routes.GET_JOB.of(name)) if may_replace else None
             rows.append(row := options.call(endpoint, body, job_parameters(name)))
             end = f" until {options.zone.phrase(until)}" if (until := row.get("paused_until")) else ""
             print_message(options, f'job "{name}" {result}{end}{replaced_pause(options, before, row)}')
@@ -488,7 +486,7 @@ def rm(names: tuple[str, ...], yes: bool) -> None:
     from peercron.formats.api.endpoint import NoQuery
 
     options = options_of()
-    found: list[JobView] = [options.get(job_path(name)) for name in names]
+    found = [options.get(routes.GET_JOB.of(name)) for name in names]
     confirm(f"delete {', '.join(names)}?", yes=yes)
     with printed_rows(options, name="deleted") as rows:
         for key in _dependents_first({row["key"]: row for row in found}):
@@ -521,7 +519,7 @@ def slices(name: str) -> None:
     --addr chooses the node. Works without a leader.
     """
     options = options_of()
-    answer: Slices = options.get("/v1/slices", job=name, consistency="stale")
+    answer = options.get(routes.LIST_SLICES, job=name, consistency="stale")
     if not answer["jobs"]:
         text = f'node {answer["node"]} has no job "{name}" in mode slice with on_absent = "skip"'
         raise Refused("not_found", text, 0)

@@ -14,8 +14,8 @@ from peercron.cli.errors import conflict_advice
 from peercron.cli.jobs.jobs_toml import apply_changes, note_likely_slips, plan_changes, print_changes
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import print_line, print_message, short_name
-from peercron.cli.route_paths import job_path
 from peercron.errors import ConfigError, PeercronError, Refused
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs import JobView
@@ -37,8 +37,8 @@ def edit(name: str, yes: bool) -> None:
     again. If somebody else changes the job meanwhile, your text is not applied.
     """
     options = options_of()
-    seen: JobView = options.get(job_path(name))
-    exported = options.connection().request("GET", "/v1/export", params={"format": "toml", "name": name})
+    seen = options.get(routes.GET_JOB.of(name))
+    exported = options.connection().request(*routes.EXPORT_JOBS, params={"format": "toml", "name": name})
     texts = [exported.body.decode()]
     try:
         document, changes = _edited(options, seen["key"], texts)
@@ -67,21 +67,19 @@ def _save(
 
     key, headers = seen["key"], revision_header(seen["revision"])
     if len(changes) > 1:  # the user has added jobs
-        if options.get(job_path(key))["revision"] != seen["revision"]:
+        if options.get(routes.GET_JOB.of(key))["revision"] != seen["revision"]:
             raise Refused("conflict", f"job {key} has changed meanwhile; {_EDIT_AGAIN}")
         apply_changes(options, document, prune=False)
         return
     if changes[0]["job"] == key:
-        method, path = "PUT", job_path(key)
+        route = routes.PUT_JOB.of(key)
     elif not yes and _confirm(options, f"Move {short_name(key)} to the new name? Otherwise both jobs run."):
-        method, path = "POST", job_path(key, ":move")
+        route = routes.MOVE_JOB.of(key)
     else:
-        method, path, headers = "POST", "/v1/jobs", {}
+        route, headers = routes.CREATE_JOB, {}
     is_name_taken = changes[0]["job"] != key and changes[0]["action"] != "create"
     with nullcontext() if is_name_taken else conflict_advice(_EDIT_AGAIN):
-        options.connection().request(
-            method, path, text.encode(), headers=headers | {"Content-Type": "application/toml"}
-        )
+        options.connection().ask(route, text.encode(), headers=headers | {"Content-Type": "application/toml"})
 
 
 def _keep(text: str) -> str:
@@ -99,9 +97,9 @@ def _plan(options: Options, key: str, document: dict[str, Any]) -> list[Change]:
     if not changes or changes[0]["job"] != key:
         return changes
     params = {"draft": 1, "replaces": key}
-    (draft,) = options.connection().request("POST", "/v1/plan", document, params=params, again=True).json["changes"]
+    (draft,) = options.connection().ask(routes.PLAN_JOBS, document, params=params, again=True)["changes"]
     shown = _SHOWN if draft["action"] != "unchanged" else ("job", "action", "notes")
-    return [cast("Change", {name: draft[name] for name in shown if name in draft})]
+    return [cast("Change", {name: value for name, value in draft.items() if name in shown})]
 
 
 def _edited(options: Options, key: str, texts: list[str]) -> tuple[dict[str, Any], list[Change]]:

@@ -15,13 +15,13 @@ from peercron.cli.jobs.job_zones import use_zone_of_job
 from peercron.cli.jobs.jobs_toml import located_problems, open_files
 from peercron.cli.options import PATH, Options, common, duration, name_and_value, options_of
 from peercron.cli.output import Column, Row, in_zone, print_line, print_message, print_record, print_rows, short_name
-from peercron.cli.route_paths import job_path
 from peercron.errors import ConfigError, PeercronError, Problem, Refused
+from peercron.formats.api import routes
 from peercron.units import counted, instant_ms
 from peercron.views.name_lists import first_names
 
 if TYPE_CHECKING:
-    from peercron.formats.api.jobs import Explanation
+    pass
 
 
 DAY_MS = 86_400_000
@@ -52,7 +52,7 @@ def explain(name: str, at: GivenTime | None) -> None:
 
         print_slot(options, name, at.text)
         return
-    row: Explanation = options.get(job_path(name, "/explain"))
+    row = options.get(routes.EXPLAIN_JOB.of(name))
     if not options.for_people:
         print_record(options, row, (), name="job")
         return
@@ -201,7 +201,7 @@ def _state_of_cluster(options: Options) -> Any:
 
     file_reader, state_reader = SnapshotFileReader(), SnapshotReader()
     try:
-        for piece in options.connection().stream("/v1/snapshot", params=options.read_params):
+        for piece in options.connection().stream(routes.SAVE_SNAPSHOT.path, params=options.read_params):
             for chunk in file_reader.feed(piece):
                 state_reader.feed(decompress_chunk(chunk))
     except Refused as error:

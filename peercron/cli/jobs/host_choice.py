@@ -12,6 +12,7 @@ from peercron.cli.options import Options
 from peercron.cli.output import print_line
 from peercron.cli.pagination import pages
 from peercron.errors import Refused
+from peercron.formats.api import routes
 
 _OWN_WORDS: Final = f"{__name__}.own_words"
 
@@ -87,9 +88,9 @@ def _names_hosts(options: Options, flag: str, value: str, groups: Sequence[str])
     return any((texts - {""}) & values.get(word, set()) for word, texts, _ in comparisons_of(value))
 
 
-def _hosts(options: Options) -> list[dict[str, Any]]:
-    workers = [worker for page in pages(options, "/v1/workers", "workers") for worker in page]
-    return [*options.get("/v1/members")["members"], *workers]
+def _hosts(options: Options) -> list[Any]:
+    workers = [worker for page in pages(options, routes.LIST_WORKERS, "workers") for worker in page]
+    return [*options.get(routes.LIST_MEMBERS)["members"], *workers]
 
 
 def _filter_values(hosts: Sequence[dict[str, Any]]) -> dict[str, set[str]]:
@@ -102,4 +103,4 @@ def _filter_values(hosts: Sequence[dict[str, Any]]) -> dict[str, set[str]]:
 
 
 def _has_workers(options: Options, group: str) -> bool:
-    return bool(group and options.get("/v1/workers", group=group, limit=1)["workers"])
+    return bool(group and options.get(routes.LIST_WORKERS, group=group, limit=1)["workers"])

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from peercron.cli.options import Options
 from peercron.cli.output import in_zone, print_data_line, print_line, print_rows
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import run_path
 from peercron.cli.terminal.job_output import plain_output, plain_reason
 from peercron.client.outputs import OutputReader, Patience, read_output, text_of
 from peercron.core.run_notes import notes_in
 from peercron.errors import NoLeader, PeercronError, Unreachable
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.formats.api.runs import RunView, ShardView
@@ -47,7 +47,7 @@ class HostOutput:
         """Return the run when it has ended. Raises PeercronError if the cluster stays out of reach."""
         pause_s = PAUSE_S_MIN
         while True:
-            run: RunView = _patiently(partial(self._options.get, run_path(run_id)))
+            run: RunView = _patiently(partial(self._options.get, routes.GET_RUN.of(run_id)))
             counts = run["shard_summary"]["states"] if "shard_summary" in run else {}
             if sum(count for state, count in counts.items() if state not in _LIVE) > len(self._states):
                 for shard in _patiently(partial(self._shards, run_id)):
@@ -80,7 +80,7 @@ class HostOutput:
             )
 
     def _shards(self, run_id: str) -> list[ShardView]:
-        return list(chain.from_iterable(pages(self._options, run_path(run_id, "/shards"), "shards")))
+        return list(chain.from_iterable(pages(self._options, routes.LIST_SHARDS.of(run_id), "shards")))
 
     def _print_host(self, shard: ShardView) -> None:
         attempt, node = shard["attempt"], shard["node"]
@@ -97,7 +97,7 @@ class HostOutput:
     def _output(self, shard: ShardView) -> bytes:
         pieces: list[bytes] = []
         reader = OutputReader(shard["attempt"]["n"] if shard["attempt"] else 0, follow=True)
-        path, patience = run_path(shard["id"], "/log"), Patience(TRIES_MAX * PAUSE_S_MAX)
+        path, patience = routes.READ_RUN_LOG.of(shard["id"]).path, Patience(TRIES_MAX * PAUSE_S_MAX)
         try:
             for part in read_output(self._options.connection(), path, reader, {}, patience):
                 pieces.append(text_of(part))  # noqa: PERF401 - the pieces before an error are kept

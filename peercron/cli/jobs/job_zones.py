@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from peercron.cli.instant_options import now
 from peercron.cli.options import Options
-from peercron.cli.route_paths import job_path
 from peercron.errors import PeercronError
+from peercron.formats.api import routes
 from peercron.system.host.timezone import zone_of_host
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ def use_zone_of_job(options: Options, name: str) -> datetime:
     """Make the job's time zone that of the command. Return a time that has just passed, also by the node's clock."""
     from email.utils import parsedate_to_datetime
 
-    answer = options.connection().request("GET", job_path(name), params=options.read_params)
+    answer = options.connection().request(*routes.GET_JOB.of(name), params=options.read_params)
     options.use_zone(zone_of(answer.json))
     with suppress(ValueError):
         return min(now(), parsedate_to_datetime(answer.headers.get("date", "")).replace(tzinfo=UTC))

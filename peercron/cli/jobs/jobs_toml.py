@@ -16,6 +16,8 @@ from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.progress import progress_line
 from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Refused, Unreachable
+from peercron.formats.api import routes
+from peercron.formats.api.routes import Route
 from peercron.system.redaction.credentials import without_passwords
 from peercron.system.text.time_zones import Zone, named_zone
 from peercron.units import counted
@@ -92,8 +94,7 @@ def located_problems(files: FileSet, options: Options) -> Iterator[None]:
 def plan_changes(options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False) -> Plan:
     """Return what applying a document would change. Its `changes` also has the calendars, pools and channels."""
     try:
-        # A plan changes nothing. So if a node does not answer, it is safe to retry on the next node (`again`).
-        answer: Plan = _send(options, "plan", document, prune=prune, take_over=take_over, again=True)
+        answer: Plan = _send(options, routes.PLAN_JOBS, document, prune=prune, take_over=take_over)
     except OutcomeUnknown as error:
         raise Unreachable(f"{error.message.partition(';')[0]}; a plan changes nothing") from None
     return answer
@@ -101,22 +102,22 @@ def plan_changes(options: Options, document: dict[str, Any], *, prune: bool, tak
 
 def apply_changes(options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False) -> Applied:
     """Apply a document, and return the response. Its `changes` lists the changes; `changed` counts changed jobs."""
-    answer: Applied = _send(options, "apply", document, prune=prune, take_over=take_over, again=False)
+    answer: Applied = _send(options, routes.APPLY_JOBS, document, prune=prune, take_over=take_over)
     return answer
 
 
-def _send(options: Options, action: str, document: dict[str, Any], *, prune: bool, take_over: bool, again: bool) -> Any:
+def _send(options: Options, route: Route[Any], document: dict[str, Any], *, prune: bool, take_over: bool) -> Any:
     """Send the file without importing the API, which would load the schema of jobs and slow every deployment."""
     from peercron.formats.jobspec.scripts import scripts_bytes
 
     jobs = document.get("jobs")
     count = len(jobs) if isinstance(jobs, list | dict) else 0
     params = ({"prune": 1} if prune else {}) | ({"take_over": 1} if take_over else {})
-    with progress_line(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
+    is_plan = route is routes.PLAN_JOBS  # a plan changes nothing, so it may be sent to the next node
+    with progress_line(f"{'planning' if is_plan else 'applying'} {counted(count, 'job')}"):
         connection, answer_s = options.connection(), count / JOBS_PER_SECOND
         answer_s += scripts_bytes(document) / SCRIPT_BYTES_PER_SECOND
-        path = f"/v1/{action}"
-        answer = connection.request("POST", path, document, params=params, answer_s=answer_s, again=again).json
+        answer = connection.ask(route, document, params=params, answer_s=answer_s, again=is_plan)
     others = [{"job": ""} | each for each in answer.get("resource_changes", ())]  # programs expect the key `job`
     return answer | {"changes": [*others, *answer["changes"]]}
 
@@ -309,11 +310,11 @@ def export(**filters: str | None) -> None:
     options = options_of()
     params = {key: value for key, value in filters.items() if value}
     if options.output in ("table", "wide"):
-        answer = options.connection().request("GET", "/v1/export", params=params | {"format": "toml"})
+        answer = options.connection().request(*routes.EXPORT_JOBS, params=params | {"format": "toml"})
         click.echo(answer.body, nl=False)  # TOML is always UTF-8, whatever the terminal's encoding is
         document = tomllib.loads(answer.body.decode()) if HIDDEN.encode() in answer.body else {}
     else:
-        document = options.get("/v1/export", **params)
+        document = options.get(routes.EXPORT_JOBS, **params)
         print_record(options, document, (), name="owner")
     if count := len(list(keys_with_placeholders(document))):  # a backup must not lack them unnoticed
         raise PeercronError(

@@ -12,7 +12,7 @@ import click
 from peercron.cli.administration.completion import TIMEOUT_S
 from peercron.cli.options import options_of
 from peercron.cli.output import short_name
-from peercron.cli.route_paths import job_path
+from peercron.formats.api import routes
 from peercron.system.redaction.credentials import without_passwords
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def complete_param(ctx: click.Context, _: click.Parameter | None, incomplete: st
     options = options_of(ctx)
     options.timeout_s, options.stale = TIMEOUT_S, True
     try:
-        job: JobView = options.get(job_path(ctx.params.get("name") or ctx.args[0]))
+        job = options.get(routes.GET_JOB.of(ctx.params.get("name") or ctx.args[0]))
     except Exception:  # noqa: BLE001 an error message would garble the line that the user is typing
         return []
     given = {text.partition("=")[0].upper() for text in ctx.params.get("params") or ()}

@@ -10,7 +10,8 @@ from peercron.cli.administration.completion import named
 from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_record
-from peercron.client.request_encoding import checked_name
+from peercron.formats.api import routes
+from peercron.formats.api.routes import checked_name
 
 if TYPE_CHECKING:
     from peercron.formats.api.pools_and_calendars import Pool
@@ -24,6 +25,8 @@ _COLUMNS: tuple[Column[Pool], ...] = (
 )
 pool = table_group(
     "pool",
+    routes.LIST_POOLS,
+    routes.DELETE_POOL,
     "Manage pools. A pool limits how many runs of its jobs are active at the same time, on all nodes together. Its "
     "rate limits how many start in any period. Further "
     'runs wait in the pool\'s queue. To add a job to a pool, set pool = "NAME" in the job.',

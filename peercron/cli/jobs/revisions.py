@@ -20,12 +20,12 @@ from peercron.cli.output import (
     short_name,
     uses_colors,
 )
-from peercron.cli.route_paths import job_parameters, job_path
+from peercron.cli.route_paths import job_parameters
+from peercron.formats.api import routes
 from peercron.system.text.control_characters import printable
 
 if TYPE_CHECKING:
     from peercron.formats.api.revisions import (
-        Comparison,
         RevisionList,
         RevisionView,
         RevisionWithDefinition,
@@ -47,11 +47,13 @@ def revisions(name: str, numbers: tuple[int, ...]) -> None:
     options = options_of()
     match numbers:
         case ():
-            _print_list(options, options.get(job_path(name, "/revisions")))
+            _print_list(options, options.get(routes.LIST_REVISIONS.of(name)))
         case (number,):
-            _print_revision(options, options.get(job_path(name, f"/revisions/{number}")))
+            _print_revision(
+                options, options.get(routes.GET_REVISION.at(job_parameters(name) | {"number": str(number)}))
+            )
         case (first, second):
-            compared: Comparison = options.get(job_path(name, "/diff"), **{"from": first, "to": second})
+            compared = options.get(routes.COMPARE_REVISIONS.of(name), **{"from": first, "to": second})
             print_result(options, compared, f"revision {first} to {second}: {compared['summary']}", name="job")
             _print_diff(options, compared["diff"])
         case _:
@@ -137,7 +139,8 @@ def move(name: str, new_name: str) -> None:
     """
     options = options_of()
     namespace, _, last = new_name.rpartition("/")
-    row = options.post(job_path(name, ":move"), ({"namespace": namespace} if namespace else {}) | {"name": last})
+    body = ({"namespace": namespace} if namespace else {}) | {"name": last}
+    row = options.connection().ask(routes.MOVE_JOB.of(name), body)
     print_result(options, row, f'job "{name}" is now "{short_name(row["key"])}"', name="key")
     for note in row.get("notes", ()):
         print_line(f"note: {note}", err=True)

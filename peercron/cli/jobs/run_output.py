@@ -11,16 +11,17 @@ from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import partial
 from types import FrameType
-from typing import TYPE_CHECKING, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from peercron.cli.errors import DEGRADED, FAILED, NOT_FOUND, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
 from peercron.cli.jobs.line_times import StampedLines, stamp_of
 from peercron.cli.jobs.run_shards import LABEL_WIDTH, element_name, summary_lines, summary_of_large
 from peercron.cli.options import Options
 from peercron.cli.output import in_zone, print_line
-from peercron.cli.route_paths import run_path
 from peercron.client.outputs import GIVE_UP_S, PASSING, PAUSE_S, OutputReader, Patience, read_output, text_of
 from peercron.core.run_notes import notes_in
+from peercron.formats.api import routes
+from peercron.formats.api.routes import Route
 
 if TYPE_CHECKING:
     from peercron.client.blocking_connection import Answer
@@ -91,16 +92,16 @@ def _print_until_ended(options: Options, run_id: str, *, times: bool = False, pr
 
 
 def _read(options: Options, run_id: str, **params: object) -> tuple[RunView, str]:
-    answer = _patiently(options, run_path(run_id), params)
+    answer = _patiently(options, routes.GET_RUN.of(run_id), params)
     return answer.json, answer.headers["peercron-index"]
 
 
-def _patiently(options: Options, path: str, params: dict[str, object]) -> Answer:
+def _patiently(options: Options, route: Route[Any], params: dict[str, object]) -> Answer:
     """Read until a node answers, but at most for GIVE_UP_S. The request blocks at the node if it has `wait`."""
     connection, patience = options.connection(), Patience(GIVE_UP_S)
     while True:
         try:
-            return connection.request("GET", path, params=params, answer_s=WAIT_S if "wait" in params else 0)
+            return connection.request(*route, params=params, answer_s=WAIT_S if "wait" in params else 0)
         except PASSING as error:
             patience.failed(error, connection.clock.monotonic())
             connection.pause(PAUSE_S)
@@ -129,7 +130,7 @@ def print_output(
     elif has_printed:
         return is_complete
     else:
-        run = options.get(run_path(run_id))
+        run = options.get(routes.GET_RUN.of(run_id))
         is_whole = _print_shards(options, run, follow=follow, times=times)
     if options.for_people and not has_printed:
         _print_failure(run)
@@ -138,7 +139,7 @@ def print_output(
 
 def print_selected(options: Options, run_id: str, print_one: Callable[[str], int]) -> int:
     """Call `print_one` with the id of the run, or with that of each of its shards. Return the exit code of them all."""
-    run: RunView = options.get(run_path(run_id))
+    run = options.get(routes.GET_RUN.of(run_id))
     if run["attempts"] or not run.get("shards"):
         return print_one(run_id)
     if summary_of_large(run):
@@ -155,7 +156,7 @@ def print_selected(options: Options, run_id: str, print_one: Callable[[str], int
 
 def _started(options: Options, run_id: str) -> RunView:
     """Return the run as soon as it has an attempt, or has ended."""
-    run: RunView = options.get(run_path(run_id))
+    run = options.get(routes.GET_RUN.of(run_id))
     index = "0"
     while not run["attempts"] and run["finished_at"] is None:
         if summary_of_large(run):
@@ -169,7 +170,9 @@ def _print_attempt(options: Options, run_id: str, reader: OutputReader, *, follo
     stamped = StampedLines(stamp_of(options)) if times else None
     as_text, has_printed = stamped.text_of if stamped else text_of, False
     patience = Patience(GIVE_UP_S) if follow else None
-    for part in read_output(options.connection(), run_path(run_id, "/log"), reader, options.read_params, patience):
+    for part in read_output(
+        options.connection(), routes.READ_RUN_LOG.of(run_id).path, reader, options.read_params, patience
+    ):
         sys.stdout.buffer.write(as_text(part))
         sys.stdout.buffer.flush()
         has_printed = True
@@ -218,16 +221,16 @@ def _print_silent_success(run: RunView) -> None:
         print_line(f"run {run['id']}: succeeded without output", err=True)
 
 
-def follow_job(options: Options, runs_path: str, *, times: bool = False) -> NoReturn:
+def follow_job(options: Options, name: str, *, times: bool = False) -> NoReturn:
     """Print the output of a job's newest run and of all later ones, until Ctrl-C."""
     seen: set[str] | None = None
-    index = "0"
+    route, index = routes.LIST_RUNS_OF_JOB.of(name), "0"
     while True:
         params: dict[str, object] = {"limit": RUNS, "index": index, "wait": f"{WAIT_S}s"}
         if seen is None:  # a wrong address is reported at once
-            answer = options.connection().request("GET", runs_path, params=params, answer_s=WAIT_S)
+            answer = options.connection().request(*route, params=params, answer_s=WAIT_S)
         else:
-            answer = _patiently(options, runs_path, params)
+            answer = _patiently(options, route, params)
         index = answer.headers["peercron-index"]
         page: RunList = answer.json
         runs = page["runs"][::-1]

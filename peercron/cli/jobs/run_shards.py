@@ -13,9 +13,9 @@ from peercron.cli.administration.completion import named
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, in_zone, print_pages, short_duration, wrapped
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import run_path
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.core.part_names import part_name
+from peercron.formats.api import routes
 from peercron.views.repair_texts import repair_text
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
 
@@ -101,7 +101,7 @@ def shards(run_id: str, state: str | None, node: str | None) -> None:
     """List the shards of a run: the parts that its nodes do."""
     options = options_of()
     filters = {key: value for key, value in (("state", state), ("node", node)) if value}
-    rows: Iterator[list[ShardView]] = pages(options, run_path(run_id, "/shards"), "shards", filters)
+    rows: Iterator[list[ShardView]] = pages(options, routes.LIST_SHARDS.of(run_id), "shards", filters)
     first = next(rows, [])
     columns = (_COLUMNS[0], _ELEMENT, *_COLUMNS[1:]) if first and "element" in first[0] else _COLUMNS
     print_pages(options, chain([first], rows), columns, name="id")

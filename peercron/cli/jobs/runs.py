@@ -30,9 +30,10 @@ from peercron.cli.output import (
     wrapped,
 )
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import run_parameters, run_path
+from peercron.cli.route_paths import run_parameters
 from peercron.cli.terminal.job_output import plain_output
 from peercron.core.run_notes import split_notes
+from peercron.formats.api import routes
 from peercron.units import counted
 from peercron.views.repair_texts import repair_text
 
@@ -96,7 +97,7 @@ def list_runs(job_name: str | None, state: str | None, node: str | None, since: 
         is_given = click.get_current_context().get_parameter_source("count") is not ParameterSource.DEFAULT
         print_history(options, filters, count if is_given else None)
         return
-    rows: Iterator[list[RunView]] = pages(options, "/v1/runs", "runs", filters, most=count)
+    rows: Iterator[list[RunView]] = pages(options, routes.LIST_RUNS, "runs", filters, most=count)
     print_pages(options, rows, run_columns(options), name="id")
 
 
@@ -172,7 +173,7 @@ def _exit_code(row: RunView) -> str:
 def show(run_id: str) -> None:
     """Show one run with all its attempts."""
     options = options_of()
-    row: RunView = options.get(run_path(run_id))
+    row = options.get(routes.GET_RUN.of(run_id))
     reason, repair = in_zone(row["reason"]), row.get("repair")
     has_shards = row["mode"] == "parallel" and "shards" in row  # `cause_lines` then has the errors and the repair
     lines = [
@@ -298,7 +299,7 @@ def logs(run_id: str, follow: bool, attempt: int | None, lines: str | None, grep
 def payload(run_id: str) -> None:
     """Print the webhook payload that started a run."""
     options = options_of()
-    for piece in options.connection().stream(run_path(run_id, "/payload"), params=options.read_params):
+    for piece in options.connection().stream(routes.READ_RUN_PAYLOAD.of(run_id).path, params=options.read_params):
         sys.stdout.buffer.write(piece)
 
 

@@ -10,9 +10,10 @@ import click
 from peercron.cli.administration.completion import named
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, format_instant, print_message, print_record, print_rows, printed_rows
-from peercron.client.request_encoding import name_parameters, name_path
+from peercron.client.request_encoding import name_parameters
 from peercron.core.limits import SECRET_VALUE_BYTES_MAX
 from peercron.core.names import is_valid_name, short_name
+from peercron.formats.api import routes
 from peercron.system.text.decoding import TextError, decode_text
 
 if TYPE_CHECKING:
@@ -94,7 +95,7 @@ def list_secrets() -> None:
         Column("UPDATED", lambda row: format_instant(row["updated_at"], options), priority=1),
         Column("KEY", lambda row: row["key_id"], wide=True),
     )
-    print_rows(options, options.get("/v1/secrets")["secrets"], columns)
+    print_rows(options, options.get(routes.LIST_SECRETS)["secrets"], columns)
 
 
 @secret.command("rm")
@@ -105,5 +106,6 @@ def remove_secrets(names: tuple[str, ...]) -> None:
     options = options_of()
     with printed_rows(options, name="deleted") as deleted:
         for each in names:
-            deleted.append(options.connection().request("DELETE", name_path("secrets", each)).json)
+            route = routes.DELETE_SECRET.at(name_parameters("secret", each))
+            deleted.append(options.connection().ask(route))
             print_message(options, f'secret "{each}" deleted')

@@ -14,15 +14,15 @@ from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import fitted, in_zone, print_message, print_record, print_rows, uses_colors
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.core.service_steps import RESTART, SEE_LOG, advised, change_setting
+from peercron.formats.api import routes
 from peercron.system.text.control_characters import printable
 from peercron.units import counted
 
 if TYPE_CHECKING:
-    from peercron.formats.api.cluster import Diagnosis, FindingView, Status
+    from peercron.formats.api.cluster import Diagnosis, FindingView
     from peercron.formats.api.members import MemberView
     from peercron.views.doctor.finding import Finding
 
-PATH = "/v1/doctor"
 #: Extra time to wait for the answer, on top of --timeout. A node needs several seconds to check 100,000 jobs.
 ANSWER_S = 30.0
 #: Timeout for connecting to a port.
@@ -46,8 +46,8 @@ def doctor() -> int:
     """
     options = options_of()
     connection = options.connection()
-    first: Diagnosis = connection.request("GET", PATH, answer_s=ANSWER_S).json
-    status: Status = connection.request("GET", "/v1/status").json
+    first = connection.ask(routes.DIAGNOSE, answer_s=ANSWER_S)
+    status = connection.ask(routes.GET_STATUS)
     members = [row for row in status["members"] if row["state"] not in _NOT_MEMBERS]
     checked = list(_check_members(options, members, first["node"]))
     answers = [first, *(answer for answer, _ in checked if answer is not None)]
@@ -176,7 +176,7 @@ def _ask_member(options: Options, row: MemberView) -> tuple[Diagnosis | None, li
     scheme = "https" if options.addresses[0].startswith("https:") else "http"
     connection = Connection((f"{scheme}://{row['http']}",), options.timeout_s, like.token, like.ca_file)
     try:
-        return connection.request("GET", PATH, params={"scope": "node"}).json, []
+        return connection.ask(routes.DIAGNOSE, params={"scope": "node"}), []
     except Unreachable as error:
         advice = f"check that the node runs and that {row['http']} is open from here; see its log and `peercron status`"
         what = f"the HTTP port does not answer: {error.message}"

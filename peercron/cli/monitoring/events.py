@@ -16,12 +16,12 @@ from peercron.cli.options import Options, common, name_and_value, options_of
 from peercron.cli.output import in_zone, print_line, print_message, print_record, to_yaml
 from peercron.cli.resumed_streams import follow, read_rows
 from peercron.errors import Compacted
+from peercron.formats.api import routes
 from peercron.units import counted
 
 if TYPE_CHECKING:
     from peercron.formats.api.streams import EventView
 
-PATH = "/v1/events"
 #: --follow prints this many past events before the new ones, unless --last or --from is given.
 LAST_DEFAULT = 10
 #: Event keys that are left out of the details. They have their own columns, except `reason_code` and `namespace`,
@@ -103,7 +103,7 @@ def events(
 
 
 def _past(options: Options, params: dict[str, str]) -> Iterator[dict[str, Any]]:
-    return read_rows(options.connection(), PATH, params | {"follow": "0"})
+    return read_rows(options.connection(), routes.FOLLOW_EVENTS.path, params | {"follow": "0"})
 
 
 def _follow(options: Options, params: dict[str, str], start: dict[str, str]) -> Iterator[dict[str, Any]]:
@@ -111,7 +111,7 @@ def _follow(options: Options, params: dict[str, str], start: dict[str, str]) -> 
     connection = options.connection()
     while True:
         try:
-            yield from follow(connection, PATH, params, start, lambda row: row.get("id"))
+            yield from follow(connection, routes.FOLLOW_EVENTS.path, params, start, lambda row: row.get("id"))
         except Compacted as gap:
             start = {"from": str(gap.index)}
             print_line(
@@ -154,9 +154,9 @@ def emit(name: str, params: tuple[str, ...]) -> None:
 
     Paused jobs do not start. The overlap policy of each job applies.
     """
-    from peercron.client.request_encoding import checked_name
     from peercron.formats.api.external_triggers import EMIT_EVENT
     from peercron.formats.api.jobs import RunBody
+    from peercron.formats.api.routes import checked_name
 
     options = options_of()
     body = RunBody(dict(name_and_value(text, "--param") for text in params))

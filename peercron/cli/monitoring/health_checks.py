@@ -11,9 +11,10 @@ from peercron.cli.name_hints import name_of
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import Column, format_instant, in_zone, print_message, print_rows, short_name
 from peercron.cli.terminal.job_output import plain_reason
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
-    from peercron.formats.api.health_checks import Health, HealthList
+    from peercron.formats.api.health_checks import Health
 
 
 @click.command()
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 def health(job: str | None) -> int:
     """Show the results of the health checks of all jobs, or of JOB. Exit code 5 if a check does not pass."""
     options = options_of()
-    listed: HealthList = options.get("/v1/health", job=job or None)
+    listed = options.get(routes.LIST_HEALTH, job=job or None)
     rows = listed["health"]
     if rows or not options.for_people:
         print_rows(options, rows, _columns(options), name="check")

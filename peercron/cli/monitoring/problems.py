@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypedDict
 from peercron.cli.output import Column, in_zone, short_name
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.errors import PeercronError
+from peercron.formats.api import routes
 from peercron.formats.service_steps import received
 from peercron.units import counted
 from peercron.views.repair_texts import repair_text
@@ -59,7 +60,7 @@ COLUMNS: Final[tuple[Column[ProblemRow], ...]] = (
 def fetch_problems(connection: Connection) -> Fetched:
     """Return the problems as the answering node sees them, or why the request has failed."""
     try:
-        problems: Problems = connection.request("GET", "/v1/problems", params={"consistency": "stale"}).json
+        problems = connection.ask(routes.LIST_PROBLEMS, params={"consistency": "stale"})
     except PeercronError as error:
         return Unavailable(f"cannot list the problems: {error.message}; try again, or run `peercron doctor`")
     return problems

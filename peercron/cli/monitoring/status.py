@@ -15,6 +15,7 @@ from peercron.cli.monitoring.health_checks import summary_by_node
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, in_zone, print_message, print_record, print_rows, print_table
 from peercron.cli.service_steps import print_steps
+from peercron.formats.api import routes
 from peercron.formats.service_steps import received
 from peercron.units import counted
 
@@ -39,7 +40,7 @@ def status() -> int:
     """
     options = options_of()
     # Any node answers this request, even without a leader. So --stale (in `read_params`) would change nothing.
-    cluster: Status = options.connection().request("GET", "/v1/status").json
+    cluster = options.connection().ask(routes.GET_STATUS)
     if not options.for_people:
         print_record(options, cluster, (), name="cluster")
         return _status_code(cluster)
@@ -57,7 +58,7 @@ def status() -> int:
     columns: tuple[Column[MemberView], ...] = COLUMNS
     if options.output == "wide":
         # Like the other columns, the checks show the view of the node that answers. So a stale read is enough.
-        checks = summary_by_node(options.connection().request("GET", "/v1/health?consistency=stale").json["health"])
+        checks = summary_by_node(options.get(routes.LIST_HEALTH, consistency="stale")["health"])
         columns = (*COLUMNS, Column("CHECKS", lambda row: checks.get(row["name"], "–"), wide=True))
     print_rows(options, cluster["members"], columns)
     if workers := cluster.get("workers"):

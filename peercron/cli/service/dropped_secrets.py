@@ -10,6 +10,7 @@ from peercron.cli.service.installed_node import installed_node
 from peercron.cli.service.plans import Plan
 from peercron.cli.service.unit_files import CREDENTIALS
 from peercron.errors import ConfigError, PeercronError, Problem
+from peercron.formats.api import routes
 from peercron.system.config.settings import Settings
 from peercron.units import counted
 from peercron.views.name_lists import first_names
@@ -61,7 +62,7 @@ def _stored_secrets(host: Host) -> list[Secret] | None:
     for params in ({}, {"consistency": "stale"}):
         try:
             connection = node.connection(ASK_S, "", None)
-            rows: list[Secret] = connection.request("GET", "/v1/secrets", params=params).json["secrets"]
+            rows = connection.ask(routes.LIST_SECRETS, params=params)["secrets"]
         except PeercronError:
             continue
         return rows

@@ -15,12 +15,13 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from peercron.clock import Clock
-from peercron.contrib.apscheduler.cluster import JOBS, OLD_OWNER, Body, Cluster
+from peercron.contrib.apscheduler.cluster import OLD_OWNER, Body, Cluster
 from peercron.contrib.apscheduler.identity import function_text, schedule_text
 from peercron.contrib.apscheduler.slots import Slot, next_slot, to_ms
 from peercron.contrib.apscheduler.standby import Standby
 from peercron.core.model.application_jobs import SCRIPT
 from peercron.errors import ConfigError, PeercronError, Refused
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.formats.api.application_jobs import Claimed
@@ -243,7 +244,7 @@ class Claimer:
             log.warning("the scheduler has stopped before the cluster got its last outcomes or changes of jobs")
         elif self._session:
             with suppress(PeercronError):  # the session expires by itself
-                self.cluster.request("DELETE", f"/v1/clients/{self._session}")
+                self.cluster.request(routes.CLOSE_CLIENT.of(str(self._session)))
 
     def step(self) -> bool:
         """Send the most urgent request. Returns False if none is due."""
@@ -285,11 +286,11 @@ class Claimer:
     def _open(self) -> None:
         label = f"{socket.gethostname()[:100]}:{os.getpid()}{SCRIPT if self._standby else ''}"
         body = {**self.cluster.in_namespace, "label": label, "ttl": TTL_S}
-        self._session = self.cluster.request("POST", "/v1/schedulers", body)["scheduler"]
+        self._session = self.cluster.request(routes.OPEN_SCHEDULER, body)["scheduler"]
         self._renew_s = self.clock.monotonic() + RENEW_S
 
     def _renew(self) -> None:
-        self.cluster.request("POST", f"/v1/clients/{self._session}:renew", {})
+        self.cluster.request(routes.RENEW_CLIENT.of(str(self._session)), {})
         self._renew_s = self.clock.monotonic() + RENEW_S
 
     def _report(self) -> None:
@@ -303,7 +304,7 @@ class Claimer:
 
     def _send_report(self, report: Body) -> None:
         try:
-            self.cluster.request("POST", f"{JOBS}:finish", report)
+            self.cluster.request(routes.FINISH_CLAIMED_RUN, report)
         except (Refused, ConfigError) as error:
             # With `stale_token`, the run was lost, or an earlier try has ended it.
             if not _is_of_job(error) and error.code != "stale_token":
@@ -400,7 +401,7 @@ class Claimer:
             "missed": bool(slot.missed),
         }
         try:
-            answer: Claimed = self.cluster.send("claim", claim.name, body, again=False)
+            answer = self.cluster.send(routes.CLAIM_RUN, claim.name, body, again=False)
         except (Refused, ConfigError) as error:
             if not _is_of_job(error):
                 raise
@@ -421,10 +422,12 @@ class Claimer:
         refusal = ""
         try:
             if body is None:
-                self.cluster.send("withdraw", name, {})
+                self.cluster.send(routes.WITHDRAW_APPLICATION_JOB, name, {})
             else:
                 takes_job = self._standby is None or self._standby.takes_job(name, is_stored="store" in body)
-                self.cluster.send("declare", name, body | {"scheduler": self._session if takes_job else 0})
+                self.cluster.send(
+                    routes.DECLARE_APPLICATION_JOB, name, body | {"scheduler": self._session if takes_job else 0}
+                )
         except (Refused, ConfigError) as error:
             if not _is_of_job(error):
                 raise
@@ -465,7 +468,7 @@ class Claimer:
         self._look_for_old_s = None
         try:
             namespace = self.cluster.namespace or "default"  # the only one in which `peercron.apscheduler` has jobs
-            found = self.cluster.request("GET", "/v1/jobs", namespace=namespace, owner=OLD_OWNER, limit=20)
+            found = self.cluster.request(routes.LIST_JOBS, namespace=namespace, owner=OLD_OWNER, limit=20)
         except Refused as error:
             if error.code == "forbidden":  # a worker token cannot list jobs
                 return

@@ -13,14 +13,15 @@ from peercron.contrib.apscheduler.identity import function_text, printable
 from peercron.contrib.apscheduler.slots import to_ms
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX
 from peercron.errors import Unreachable
+from peercron.formats.api import routes
 from peercron.formats.api.caller_headers import MINIMAL
+from peercron.formats.api.routes import Out, Route
 
 if TYPE_CHECKING:
-    from peercron.formats.api.application_jobs import ApplicationJob, Changes
+    from peercron.formats.api.application_jobs import ApplicationJob
 
 #: The owner of the jobs of `peercron.apscheduler`.
 OLD_OWNER: Final = "apscheduler"
-JOBS: Final = "/v1/application-jobs"
 
 Body = dict[str, Any]
 
@@ -53,17 +54,18 @@ class Cluster:
         self._position = ""
         self._refreshing = threading.Lock()
 
-    def request(self, method: str, path: str, body: object = None, *, again: bool = True, **params: object) -> Any:
+    def request(self, route: Route[Out], body: object = None, *, again: bool = True, **params: object) -> Out:
         if self._starts_node:
             start_if_down()
         if self.borrowed is not None and not self.borrowed.runs():  # another node may have its port now
             raise Unreachable("the node of the application does not run")
-        return own_cluster.request(method, path, body, params=params or None, headers=MINIMAL, again=again)
+        answer: Out = own_cluster.request(*route, body, params=params or None, headers=MINIMAL, again=again)
+        return answer
 
-    def send(self, action: str, name: str, body: Mapping[str, object], *, again: bool = True) -> Any:
+    def send(self, route: Route[Out], name: str, body: Mapping[str, object], *, again: bool = True) -> Out:
         """Declare, withdraw or claim the job with this name."""
         job = name if self.namespace is None else f"{self.namespace}/{name}"
-        return self.request("POST", f"{JOBS}:{action}", {"job": job, **body}, again=again)
+        return self.request(route, {"job": job, **body}, again=again)
 
     def declaration(self, job: Any, *, schedule: str, version: str) -> Body:
         """Return the body that declares the job."""
@@ -84,7 +86,9 @@ class Cluster:
             position = "" if whole else self._position
             changed: dict[str, ApplicationJob | None] = {}
             while True:
-                page: Changes = self.request("GET", JOBS, **self.in_namespace, position=position, scheduler=scheduler)
+                page = self.request(
+                    routes.LIST_APPLICATION_JOBS, **self.in_namespace, position=position, scheduler=scheduler
+                )
                 if page["reset"]:
                     changed = dict.fromkeys(self.jobs)
                 changed |= dict.fromkeys(page["deleted"]) | {job["name"]: job for job in page["jobs"]}

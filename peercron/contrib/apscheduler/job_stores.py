@@ -19,6 +19,8 @@ from peercron.contrib.apscheduler.identity import digest, name_of_id, schedule_t
 from peercron.contrib.apscheduler.slots import from_ms, to_ms, zone_of
 from peercron.core.limits import APPLICATION_DATA_BYTES_MAX
 from peercron.errors import NoLeader, Refused
+from peercron.formats.api import routes
+from peercron.formats.api.routes import Route
 
 #: How long a method waits for the cluster to take the jobs that were added before the start.
 START_S: Final = 30.0
@@ -86,7 +88,7 @@ class ClusterJobStore(BaseJobStore):
 
     def add_job(self, job: Any) -> None:
         try:
-            self._write("declare", job.id, self._declaration(job) | {"if_exists": False})
+            self._write(routes.DECLARE_APPLICATION_JOB, job.id, self._declaration(job) | {"if_exists": False})
         except Refused as error:
             raise ConflictingIdError(job.id) if error.code == "conflict" else error from None
 
@@ -94,7 +96,7 @@ class ClusterJobStore(BaseJobStore):
         """Add or replace a job. Without `waits`, it is sent in the background, so that a start needs no leader."""
         body = self._declaration(job, exact=timing == "move") | {"timing": timing}
         if waits or self._claimer is None:
-            self._write("declare", job.id, body)
+            self._write(routes.DECLARE_APPLICATION_JOB, job.id, body)
         else:
             self._unsent.append(name := name_of_id(self._alias, job.id))
             self._claimer.change(name, body)
@@ -106,19 +108,21 @@ class ClusterJobStore(BaseJobStore):
         self._claimer.change(name, self._declaration(job) | {"if_exists": False})
 
     def update_job(self, job: Any) -> None:
-        self._change("declare", job.id, self._declaration(job) | {"if_exists": True, "resume": True})
+        self._change(
+            routes.DECLARE_APPLICATION_JOB, job.id, self._declaration(job) | {"if_exists": True, "resume": True}
+        )
 
     def remove_job(self, job_id: str) -> None:
         self._refresh()
         if self._row(name_of_id(self._alias, job_id)) is None:  # the job may be in another store
             raise JobLookupError(job_id)
-        self._change("withdraw", job_id, {})
+        self._change(routes.WITHDRAW_APPLICATION_JOB, job_id, {})
 
     def remove_all_jobs(self) -> None:
         """Remove all jobs that this process can import."""
         for job in self.get_all_jobs():
             with suppress(JobLookupError):
-                self._change("withdraw", job.id, {})
+                self._change(routes.WITHDRAW_APPLICATION_JOB, job.id, {})
 
     def _declaration(self, job: Any, *, exact: bool = True) -> Body:
         data = job_json.to_json(job)
@@ -130,15 +134,15 @@ class ClusterJobStore(BaseJobStore):
         body = self._cluster.declaration(job, schedule=schedule_text(job.trigger, exact=exact), version=digest(data))
         return body | {"store": self._alias, "data": data, "timing": "move"}
 
-    def _change(self, action: str, job_id: str, body: Body) -> None:
+    def _change(self, route: Route[Any], job_id: str, body: Body) -> None:
         try:
-            self._write(action, job_id, body)
+            self._write(route, job_id, body)
         except Refused as error:
             raise JobLookupError(job_id) if error.code == "not_found" else error from None
 
-    def _write(self, action: str, job_id: str, body: Body) -> None:
+    def _write(self, route: Route[Any], job_id: str, body: Body) -> None:
         self.wait_for_start()
-        self._cluster.send(action, name_of_id(self._alias, job_id), body, again=False)
+        self._cluster.send(route, name_of_id(self._alias, job_id), body, again=False)
         with suppress(Exception):  # the write has succeeded, and the next refresh brings it here
             self._cluster.refresh()
 

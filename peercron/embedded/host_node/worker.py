@@ -26,6 +26,7 @@ from peercron.errors import ConfigError, PeercronError, Problem, Refused
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.execution.supervisor import application_of
+from peercron.formats.api import routes
 from peercron.formats.api.caller_headers import OWN_HEADER
 from peercron.formats.api.credentials import with_pin
 from peercron.system.background_tasks import start_task
@@ -35,7 +36,6 @@ from peercron.system.late_imports import keep_copy
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.worker import Worker
 
-IMPORT_PATH: Final = "/v1/workers:import"
 #: Timeout of one request that defines jobs, and the pause before it is repeated.
 IMPORT_S, PAUSE_S = 10.0, 1.0
 #: Pause between two tries to take over the jobs that another group of workers has.
@@ -169,7 +169,7 @@ class HostWorker:
         """Repeat a request of the last import, and return whether the other group has given up its jobs."""
         with suppress(PeercronError):
             sent = body | {"is_repeated": True}
-            response = await asyncio.to_thread(self._connection().request, "POST", IMPORT_PATH, sent)
+            response = await asyncio.to_thread(self._connection().request, *routes.IMPORT_WORKER_JOBS, sent)
             return not any("group" in each for each in response.json["skipped"])
         return False
 
@@ -233,7 +233,7 @@ class HostWorker:
         while True:
             try:
                 request = partial(self._connection().request, again=True)
-                response = await asyncio.to_thread(request, "POST", IMPORT_PATH, body)
+                response = await asyncio.to_thread(request, *routes.IMPORT_WORKER_JOBS, body)
             except (ConfigError, Refused):
                 raise
             except PeercronError as error:

@@ -7,6 +7,7 @@ from msgspec import Meta
 
 from peercron.core.model.event_log import AUDIT, KINDS
 from peercron.core.model.tokens import Scope
+from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Content, Endpoint, NotJson, Reads
 from peercron.formats.api.field_types import Query, parsed_by
 from peercron.formats.api.history import Since
@@ -57,8 +58,7 @@ class EventQuery(Query):
 
 FOLLOW: Final = Endpoint[EventQuery, NotJson](
     "followEvents",
-    "GET",
-    "/v1/events",
+    *routes.FOLLOW_EVENTS,
     Scope.READ,
     Access.LIST,
     reads=Reads.ONCE,

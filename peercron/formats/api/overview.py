@@ -9,6 +9,7 @@ from peercron.core.limits import JOBS_MAX, RUNS_KEPT_PER_JOB
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
+from peercron.formats.api import routes
 from peercron.formats.api.cluster import Status
 from peercron.formats.api.endpoint import Access, Content, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import Count, Instant, Key, Number, Query, ValueOf, parsed_by
@@ -413,10 +414,10 @@ def polled(response: type) -> dict[str, Any]:
 
 
 OVERVIEW: Final = Endpoint[OverviewQuery, Overview](
-    "getOverview", "GET", "/v1/overview", Scope.READ, Access.LIST, reads=Reads.ONCE
+    "getOverview", *routes.GET_OVERVIEW, Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 JOB_SUMMARIES: Final = Endpoint[SummariesQuery, JobSummaries](
-    "listJobSummaries", "GET", "/v1/overview/jobs", Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listJobSummaries", *routes.LIST_JOB_SUMMARIES, Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 JOBS_BY_NAMESPACE: Final = Endpoint[NamespacesQuery, JobsByNamespace](
     "listJobsByNamespace", "GET", "/v1/overview/namespaces", Scope.READ, Access.LIST, **polled(JobsByNamespace)
@@ -425,7 +426,7 @@ NAVIGATION: Final = Endpoint[NoQuery, Navigation](
     "getNavigation", "GET", "/v1/overview/navigation", Scope.READ, Access.LIST, **polled(Navigation)
 )
 UPCOMING_SLOTS: Final = Endpoint[UpcomingQuery, UpcomingSlots](
-    "listUpcomingSlots", "GET", "/v1/overview/slots", Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listUpcomingSlots", *routes.LIST_UPCOMING_SLOTS, Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 
 

@@ -21,6 +21,7 @@ from peercron.cli.cluster.demo.output import Excerpt, attempt_line
 from peercron.cli.cluster.demo.scenario import Scenario
 from peercron.cli.errors import FAILED
 from peercron.cli.root import cli
+from peercron.client import Connection
 from peercron.client.node_directory import reserve_port
 from peercron.clock import ManualClock, SystemClock
 from peercron.core.terminal_text import last_shown_line
@@ -177,6 +178,8 @@ def test_jobs_that_the_user_has_changed_are_not_checked() -> None:
 class Cluster:
     """A cluster with a run that stays queued, and a run that has ended."""
 
+    ask = Connection.ask
+
     def request(self, method: str, path: str, body: object = None, *, params: object = None) -> Any:
         run = {"job": "default/a", "slot": 3_000, "state": "queued", "reason": "no eligible node", "finished_at": None}
         ended = run | {"finished_at": "2026"}
@@ -265,7 +268,7 @@ def test_a_takeover_is_timed_from_the_signal_and_without_the_exit(monkeypatch: p
     clock: Any = ManualClock()
     process: Any = SimpleNamespace(kill=lambda: clock.advance(0.5), wait=lambda: clock.advance(2), poll=lambda: None)
     nodes = [DemoNode(name, "", "", Path(), (), process=process) for name in ("n1", "n2")]
-    monkeypatch.setattr(DemoNode, "get", lambda *_: {"leader": "n2", "term": 2, "runs": []})
+    monkeypatch.setattr(DemoNode, "get", lambda *_, **__: {"leader": "n2", "term": 2, "runs": []})
     demo = Scenario(nodes=3, for_s=None, kill_at_s=0, as_json=False, keep=False, clock=clock, demo_nodes=nodes)
     monkeypatch.setattr(Scenario, "_status", lambda _: {"leader": "n1", "term": 1})
     monkeypatch.setattr(Scenario, "_start_run_on", lambda *_: None)

@@ -12,11 +12,12 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from peercron.client import Connection
 from peercron.client.node_directory import reserve_port
 from peercron.errors import PeercronError
+from peercron.formats.api import routes
+from peercron.formats.api.routes import Out, Route
 from peercron.system.host import parent_process
 
 #: Default ports of the first node. The CLI connects to FIRST_HTTP_PORT by default, so commands need no --addr.
@@ -88,10 +89,10 @@ class DemoNode:
         assert self.process is not None
         self.process.wait()
 
-    def get(self, path: str, timeout_s: float = 1.0) -> Any:
+    def get(self, route: Route[Out], **params: object) -> Out | None:
         """Return the JSON of a GET to this node, or None if the request failed."""
         try:
-            return Connection([self.url], timeout_s).request("GET", path).json
+            return Connection([self.url], 1.0).ask(route, params=params)
         except PeercronError:
             return None
 
@@ -107,7 +108,7 @@ class DemoNode:
         """Return whether the node is ready. Raises NodeEnded if its process has ended."""
         self.check()
         try:
-            return Connection([self.url], 1.0).request("GET", "/readyz").status == 200
+            return Connection([self.url], 1.0).request(*routes.IS_READY).status == 200
         except PeercronError:
             return False
 

@@ -15,8 +15,7 @@ from itertools import count, islice
 from pathlib import Path
 from threading import Event
 from types import FrameType
-from typing import TYPE_CHECKING, Any, NoReturn
-from urllib.parse import quote
+from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 import click
 
@@ -29,6 +28,7 @@ from peercron.client import Connection
 from peercron.clock import SystemClock
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
 from peercron.errors import Refused
+from peercron.formats.api import routes
 from peercron.system.host.file_status import exists
 from peercron.system.host.timezone import zone_of_host
 from peercron.units import counted, parse_instant_ms
@@ -36,8 +36,8 @@ from peercron.version import __version__
 
 if TYPE_CHECKING:
     from peercron.formats.api.cluster import Status
-    from peercron.formats.api.jobs import JobList, JobView, Ledger
-    from peercron.formats.api.runs import AttemptView, RunList, RunView
+    from peercron.formats.api.jobs import JobView
+    from peercron.formats.api.runs import AttemptView, RunView
 
 #: How long to wait until all nodes are ready, or until there is a new leader.
 START_S = 60.0
@@ -145,7 +145,7 @@ class Scenario:
     def _print_members(self, took_s: float) -> None:
         leader = self._status()["leader"]
         # Right after the start, only the leader knows the states of the other nodes.
-        status = next(node for node in self.demo_nodes if node.name == leader).get("/v1/status") or self._status()
+        status = next(node for node in self.demo_nodes if node.name == leader).get(routes.GET_STATUS) or self._status()
         pids = {node.name: node.process.pid for node in self.demo_nodes if node.process is not None}
         for member in sorted(status["members"], key=lambda member: str(member["name"])):
             addresses = f"pid {pids[member['name']]}  peers {member['address']}  http http://{member['http']}"
@@ -166,10 +166,10 @@ class Scenario:
         """Create the jobs, make the shop's mistake, and start the first runs. Returns the cluster's jobs by key."""
         for revision in (jobs, map(with_mistake, jobs)):
             definitions = [job.definition for job in revision]
-            self._connection().request("POST", "/v1/apply", {"version": 1, "jobs": definitions})
+            self._connection().ask(routes.APPLY_JOBS, {"version": 1, "jobs": definitions})
         self.shop = {job.key for job in jobs if job.in_shop}
         for key in RUN_AT_START:
-            self._connection().request("POST", f"{_path(key)}:run", {})
+            self._connection().ask(routes.RUN_JOB.of(key), {})
         return self._jobs()
 
     def _print_commands(self, jobs: list[SampleJob]) -> None:
@@ -237,7 +237,7 @@ class Scenario:
         led: list[Status] = []
 
         def has_new_leader() -> bool:
-            answers: Iterator[Status | None] = (node.get("/v1/status") for node in others)
+            answers = (node.get(routes.GET_STATUS) for node in others)
             led.extend(
                 islice((each for each in answers if each and each["leader"] and each["term"] > before["term"]), 1)
             )
@@ -254,14 +254,14 @@ class Scenario:
         """Run a job until this node gets one of its runs, so that the demo can show how a run moves."""
         with contextlib.suppress(Refused):  # the user may have removed the job
             for _ in range(MOVING_TRIES_PER_NODE * self.nodes):
-                run: RunView = self._connection().request("POST", f"{_path(MOVING)}:run", {}).json
-                if any(attempt["node"] == name for attempt in run["attempts"]):
+                run = self._connection().ask(routes.RUN_JOB.of(MOVING), {})
+                if any(attempt["node"] == name for attempt in cast("RunView", run)["attempts"]):
                     return
 
     def _print_attempts(self) -> None:
         """Print the attempts that have ended since the last call."""
         for node in self.demo_nodes:
-            answer: RunList | None = node.get("/v1/runs?limit=200&consistency=stale") if node.alive else None
+            answer = node.get(routes.LIST_RUNS, limit=200, consistency="stale") if node.alive else None
             if answer is not None:
                 break
         else:
@@ -294,7 +294,7 @@ class Scenario:
         check = LedgerCheck()
         jobs = check.leave_out_changed(jobs, before, self._jobs())
         for job in jobs:
-            self._connection().request("POST", f"{_path(job.key)}:pause", {})
+            self._connection().ask(routes.PAUSE_JOB.of(job.key), {})
         self._cancel_runs([job for job in jobs if job.in_shop])
         if not self._becomes_true(lambda: not self._active_runs(jobs), FINISH_S):
             check.add_unfinished(self._active_runs(jobs))
@@ -302,24 +302,24 @@ class Scenario:
         check.repeated_runs |= {run_id for run_id, number in self.seen if number > 1}
         created_ms = max(parse_instant_ms(job["created_at"]) for job in before.values())
         for job in (job for job in jobs if "after" not in job.definition):
-            ledger: Ledger = self._connection().request("GET", f"{_path(job.key)}/ledger").json
+            ledger = self._connection().ask(routes.READ_LEDGER.of(job.key))
             check.check_job(job, ledger["ledger"], after_ms=created_ms, through_ms=through_ms, kept=LEDGER_KEPT_PER_JOB)
         return check
 
     def _cancel_runs(self, jobs: list[SampleJob]) -> None:
         for run in self._active_runs(jobs):
             with contextlib.suppress(Refused):  # the run has ended meanwhile
-                self._connection().request("POST", f"/v1/runs/{quote(run['id'], safe='')}:cancel", {})
+                self._connection().ask(routes.CANCEL_RUN.of(run["id"]), {})
 
     def _active_runs(self, sample_jobs: list[SampleJob]) -> list[RunView]:
         jobs = self._jobs()
         present = [job for job in sample_jobs if job.key in jobs]
-        paths = [f"{_path(job.key)}/runs" for job in present if jobs[job.key]["running"] or jobs[job.key]["queued"]]
-        pages: list[RunList] = [self._connection().request("GET", path).json for path in paths]
+        keys = [job.key for job in present if jobs[job.key]["running"] or jobs[job.key]["queued"]]
+        pages = [self._connection().ask(routes.LIST_RUNS_OF_JOB.of(key)) for key in keys]
         return [run for page in pages for run in page["runs"] if run["finished_at"] is None]
 
     def _jobs(self) -> dict[str, JobView]:
-        page: JobList = self._connection().request("GET", "/v1/jobs").json
+        page = self._connection().ask(routes.LIST_JOBS)
         return {f"{job['namespace']}/{job['name']}": job for job in page["jobs"]}
 
     def _report(self, check: LedgerCheck) -> int:
@@ -351,8 +351,7 @@ class Scenario:
         return Connection([node.url for node in self.demo_nodes if node.alive], timeout_s=15.0)
 
     def _status(self) -> Status:
-        status: Status = self._connection().request("GET", "/v1/status").json
-        return status
+        return self._connection().ask(routes.GET_STATUS)
 
     def _wait_for(self, condition: Callable[[], bool], timeout_s: float, what: str, pause_s: float = 0.05) -> None:
         if not self._becomes_true(condition, timeout_s, pause_s):
@@ -372,10 +371,6 @@ class Scenario:
 
     def _now(self) -> str:
         return local_time(self.clock.wall_ms())
-
-
-def _path(key: str) -> str:
-    return f"/v1/jobs/{quote(key, safe='')}"
 
 
 @contextlib.contextmanager

@@ -10,7 +10,8 @@ from peercron.cli.administration.completion import named
 from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_line, print_record
-from peercron.client.request_encoding import checked_name
+from peercron.formats.api import routes
+from peercron.formats.api.routes import checked_name
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -30,6 +31,8 @@ _COLUMNS: tuple[Column[Calendar], ...] = (
 )
 calendar = table_group(
     "calendar",
+    routes.LIST_CALENDARS,
+    routes.DELETE_CALENDAR,
     'Manage calendars. A job with calendar = {include = ["workdays"], exclude = ["holidays"]} runs only on days that '
     'are in the calendar "workdays" and not in the calendar "holidays".',
     _COLUMNS,

@@ -14,13 +14,12 @@ from typing import TYPE_CHECKING
 from peercron.cli.jobs.crontab.reimport import Adoption, Row, Source, key_of, twins
 from peercron.cli.options import Options
 from peercron.cli.output import print_line, short_name
-from peercron.cli.route_paths import job_path
 from peercron.core.names import CRONTAB_OWNER
 from peercron.errors import Refused
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs_toml import Change
-    from peercron.formats.api.revisions import RevisionList
 
 
 def with_copied_names(
@@ -70,7 +69,7 @@ def _is_renamed(adoption: Adoption, existing: Sequence[Row], owner: str, holder:
 def _has_had(options: Options, key: str, source: Source, owner: str) -> bool:
     """Return whether this crontab has had the job, as far as the job's revisions are kept."""
     try:
-        answer: RevisionList = options.get(job_path(key, "/revisions"))
+        answer = options.get(routes.LIST_REVISIONS.of(key))
     except Refused as error:
         if error.code != "not_found":  # the job is gone
             raise

@@ -26,6 +26,7 @@ from peercron.cli.output import (
 )
 from peercron.cli.pagination import pages
 from peercron.errors import Refused
+from peercron.formats.api import routes
 from peercron.units import counted
 from peercron.views.repair_texts import repair_text
 
@@ -72,7 +73,7 @@ def list_flows(job_name: str | None, state: str | None, since: str | None, count
     options = options_of()
     given = {"job": job_name, "state": state, "since": since}
     filters = {key: value for key, value in given.items() if value}
-    rows: list[FlowView] = list(chain.from_iterable(pages(options, "/v1/flows", "flows", filters, most=count)))
+    rows: list[FlowView] = list(chain.from_iterable(pages(options, routes.LIST_FLOWS, "flows", filters, most=count)))
     is_unique = len({(row["job"], row["slot"] // 1_000) for row in rows}) == len(rows)
     columns: tuple[Column[FlowView], ...] = (
         Column("FLOW", lambda row: short_name(row["job"])),
@@ -261,7 +262,9 @@ def _with_advice(options: Options, error: Refused, name: str, tried: FlowView) -
     is_live = tried["finished_at"] is None
     if error.code != "conflict" or not (is_live or tried["state"] == "succeeded"):
         return error
-    earlier: list[FlowView] = next(pages(options, "/v1/flows", "flows", {"job": name, "state": UNSUCCESSFUL}, most=1))
+    earlier: list[FlowView] = next(
+        pages(options, routes.LIST_FLOWS, "flows", {"job": name, "state": UNSUCCESSFUL}, most=1)
+    )
     if earlier:
         slot = slot_argument(earlier[0], options.zone)
         is_unique = find_flow(options, name, GivenTime(slot, "--slot", False))["id"] == earlier[0]["id"]

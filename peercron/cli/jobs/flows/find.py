@@ -14,14 +14,13 @@ from peercron.cli.name_hints import RUN_ID
 from peercron.cli.options import Options
 from peercron.cli.output import short_name
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import flow_path, job_path
 from peercron.errors import Refused
+from peercron.formats.api import routes
 from peercron.system.text.instant_parser import parse_period
 from peercron.system.text.time_zones import Zone, named_zone
 
 if TYPE_CHECKING:
     from peercron.formats.api.flows import FlowView
-    from peercron.formats.api.jobs import JobView
 
 
 #: A message lists at most this many slots.
@@ -45,17 +44,16 @@ def find_flow(options: Options, name: str, slot: GivenTime | None, *, state: str
 
 def _find(options: Options, name: str, slot: str | None, state: str) -> FlowView:
     if RUN_ID.fullmatch(name) and slot is None:
-        row: FlowView = options.get(flow_path(name))
-        return row
+        return options.get(routes.GET_FLOW.of(name))
     found = next((row for row in _flows_of(options, name, state) if slot is None or is_slot(row, slot)), None)
     if found is not None:
         return found
-    job: JobView = options.get(job_path(name))  # raises Refused if there is no such job
+    job = options.get(routes.GET_JOB.of(name))  # raises Refused if there is no such job
     key = job["key"]
     which = f"slot {slot}" if slot else f"state {state.replace(',', ' or ')}" if state else ""
     if not which:
         why = "no job runs after it, or it has not run yet"
-        if "read" not in options.get("/v1/status").get("scopes", ["read"]):
+        if "read" not in options.get(routes.GET_STATUS).get("scopes", ["read"]):
             why += ", or a step is in a namespace that you may not read"
         raise Refused("not_found", f"job {short_name(key)} has no flow: {why}")
     raise Refused("not_found", f"job {short_name(key)} has no flow with {which}; see `peercron flow list --job {name}`")
@@ -78,7 +76,7 @@ def find_live_flow(options: Options, name: str, slot: GivenTime | None) -> FlowV
 
 def unrepaired_flows(options: Options, name: str) -> list[FlowView]:
     """Return the unrepaired flows in which a job takes part, oldest first. Raises Refused if there is no such job."""
-    options.get(job_path(name))
+    options.get(routes.GET_JOB.of(name))
     rows = list(_flows_of(options, name, UNSUCCESSFUL))
     if any("unrepaired" not in row for row in rows):
         advice = "upgrade all members to 0.7.0, or retry each flow by its id"
@@ -88,7 +86,7 @@ def unrepaired_flows(options: Options, name: str) -> list[FlowView]:
 
 def _flows_of(options: Options, name: str, state: str = "") -> Iterator[FlowView]:
     filters = {"job": name, "limit": FLOWS_PER_PAGE} | ({"state": state} if state else {})
-    return chain.from_iterable(pages(options, "/v1/flows", "flows", filters))
+    return chain.from_iterable(pages(options, routes.LIST_FLOWS, "flows", filters))
 
 
 def slot_text(row: FlowView, zone: Zone) -> str:

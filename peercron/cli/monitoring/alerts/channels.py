@@ -12,6 +12,7 @@ from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import PATH, common, options_of
 from peercron.cli.output import Column, format_instant, print_message, print_record
 from peercron.core.model.alerts import ChannelKind
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.formats.api.alerts import ChannelView
@@ -37,6 +38,8 @@ COLUMNS: tuple[Column[ChannelView], ...] = (
 )
 channel = table_group(
     "channel",
+    routes.LIST_CHANNELS,
+    routes.DELETE_CHANNEL,
     "Manage channels. A channel sends alerts by mail, chat, PagerDuty, a webhook or a command.",
     COLUMNS,
 )
@@ -84,8 +87,8 @@ def set_channel(
     TARGET is a list of mail addresses, a URL, or a shell command that reads the message from its standard input. For
     a PagerDuty account in the EU, TARGET is https://events.eu.pagerduty.com/v2/enqueue.
     """
-    from peercron.client.request_encoding import checked_name
     from peercron.formats.api import alerts as api
+    from peercron.formats.api.routes import checked_name
 
     options = options_of()
     source, _, place = token_from.partition(":")
@@ -105,9 +108,9 @@ def test_channel(name: str) -> int:
 
     The answer comes from the mail server, the web service or the command. Exit code 1: the message was not sent.
     """
-    from peercron.client.request_encoding import checked_name
     from peercron.formats.api import alerts as api
     from peercron.formats.api.endpoint import NoQuery
+    from peercron.formats.api.routes import checked_name
 
     options = options_of()
     answer = options.call(api.TEST_CHANNEL, NoQuery(), {"name": checked_name("channel", name)}, answer_s=ANSWER_S)

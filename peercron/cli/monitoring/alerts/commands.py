@@ -18,10 +18,11 @@ from peercron.cli.output import (
     short_name,
 )
 from peercron.core.model.problem_kinds import ONLY_AHEAD
+from peercron.formats.api import routes
 from peercron.views.repair_texts import repair_text
 
 if TYPE_CHECKING:
-    from peercron.formats.api.alerts import Alert, AlertList, ProblemWithoutAlert
+    from peercron.formats.api.alerts import Alert, ProblemWithoutAlert
 
 
 @click.group()
@@ -37,7 +38,7 @@ def alert() -> None:
 def list_alerts() -> int:
     """List the open problems, the oldest first. Exit code 5 if there are any, except tokens that expire soon."""
     options = options_of()
-    answer: AlertList = options.get("/v1/alerts")
+    answer = options.get(routes.LIST_ALERTS)
     # A problem whose job has succeeded since is only shown to people, because it does not count for the exit code.
     others = [row for row in answer.get("without_alert", ()) if options.for_people or not row["recovered"]]
     rows = sorted([*answer["alerts"], *map(_as_alert, others)], key=lambda row: row["since"])

@@ -16,6 +16,7 @@ from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import Column, in_zone, print_message, print_record, print_rows, print_table, short_name
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.errors import PeercronError
+from peercron.formats.api import routes
 from peercron.system.host.timezone import zone_of_host
 from peercron.units import counted
 from peercron.views.outcome_counts import ended_counts
@@ -24,7 +25,6 @@ from peercron.views.repeat_texts import repeats_text
 
 if TYPE_CHECKING:
     from peercron.formats.api.history import Report, ReportTrouble
-    from peercron.formats.api.problems import Problems
 
 #: Without --since, the report starts at this hour of yesterday.
 EVENING = 18
@@ -41,7 +41,7 @@ def report(since: str | None) -> int:
     Exit codes: 0 fine, 5 something is wrong.
     """
     options, now = options_of(), instant_options.now()
-    answer: Report = options.get("/v1/report", since=since or instant_text(_yesterday_evening(now)))
+    answer = options.get(routes.GET_REPORT, since=since or instant_text(_yesterday_evening(now)))
     troubles = answer["troubles"]
     if options.for_people:
         print_message(options, _summary(answer, now))
@@ -79,7 +79,7 @@ def _columns(now: datetime) -> tuple[Column[ReportTrouble], ...]:
 def _shared_errors(options: Options, since: str) -> list[str]:
     """Return a line for each error with which several jobs are failing."""
     try:
-        found: Problems = options.get("/v1/problems", since=since)
+        found = options.get(routes.LIST_PROBLEMS, since=since)
     except PeercronError:  # the table is complete without these lines
         return []
     lines = []

@@ -20,6 +20,7 @@ from peercron.cli.output import (
 )
 from peercron.cli.pagination import pages
 from peercron.cli.progress import format_size
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.formats.api.history import EndedRun, MissingTime
@@ -31,7 +32,7 @@ def print_history(options: Options, filters: dict[str, Any], count: int | None) 
     If a part of the history is missing, say so.
     """
     answers: list[Row] = []
-    found = pages(options, "/v1/history", "runs", filters, most=count or sys.maxsize, answers=answers)
+    found = pages(options, routes.LIST_HISTORY, "runs", filters, most=count or sys.maxsize, answers=answers)
     print_pages(options, found, history_columns(options), name="id")
     print_missing(answers[0]["missing"], options)
     if unsure := sum("node_unknown" in row for answer in answers for row in answer["runs"]):

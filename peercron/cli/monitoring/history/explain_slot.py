@@ -8,17 +8,17 @@ from peercron.cli.jobs.job_zones import use_zone_of_job
 from peercron.cli.monitoring.history.ended_runs import print_missing
 from peercron.cli.options import Options
 from peercron.cli.output import in_zone, print_line, print_record
-from peercron.cli.route_paths import job_path
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.errors import Refused
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
-    from peercron.formats.api.history import SlotExplanation
+    pass
 
 
 def print_slot(options: Options, name: str, at: str) -> None:
     """Print what happened to a job at a past time. The node parses `at`, because it knows the job's time zone."""
-    answer: SlotExplanation = options.get(job_path(name, "/slot"), at=at)
+    answer = options.get(routes.EXPLAIN_SLOT.of(name), at=at)
     if options.for_people:
         _use_zone(options, name)
         sentences = [in_zone(plain_reason(sentence)) for sentence in answer["why"]]

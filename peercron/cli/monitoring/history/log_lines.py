@@ -6,14 +6,15 @@ import re
 import sys
 from collections.abc import Callable, Iterable
 from itertools import count, repeat
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
 from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
 from peercron.cli.options import Options
 from peercron.cli.output import print_data_line, print_line
-from peercron.cli.route_paths import run_path
+from peercron.formats.api import routes
+from peercron.formats.api.routes import Route
 
 if TYPE_CHECKING:
     from peercron.formats.api.run_logs import LogLines, LogMatches, LostLines
@@ -24,6 +25,8 @@ _RANGE: Final = re.compile(r"([1-9][0-9]{0,11})(-([1-9][0-9]{0,11})?)?")
 
 #: Returns the text that stands before a line with this time.
 Stamp = Callable[[int | None], str]
+
+Page = TypeVar("Page", "LogLines", "LogMatches")
 
 
 def line_range(text: str) -> range:
@@ -45,7 +48,7 @@ def print_lines(options: Options, run_id: str, attempt: int, numbers: range, *, 
     lost: dict[int, LostLines] = {}
     while True:
         limit = min(PAGE_LINES, numbers.stop - line)
-        page: LogLines = _read(options, run_path(run_id, "/log/lines"), attempt=attempt, line=line, limit=limit)
+        page = _read(options, routes.READ_RUN_LOG_LINES.of(run_id), attempt=attempt, line=line, limit=limit)
         if page["missing"]:
             print_line(f"the lines cannot be counted: {page['missing']}", err=True)
             return DEGRADED
@@ -75,12 +78,10 @@ def print_matches(
     options: Options, run_id: str, attempt: int, numbers: range, text: str, *, stamp: Stamp | None = None
 ) -> int:
     """Print those of these lines that have the text, each after its number. Return the exit code."""
-    line, path = numbers.start, run_path(run_id, "/log/matches")
+    line, route = numbers.start, routes.FIND_RUN_LOG_MATCHES.of(run_id)
     lost: dict[int, LostLines] = {}
     while True:
-        page: LogMatches = _read(
-            options, path, attempt=attempt, text=text, line=line, limit=PAGE_LINES, excerpts=1, onward=1
-        )
+        page = _read(options, route, attempt=attempt, text=text, line=line, limit=PAGE_LINES, excerpts=1, onward=1)
         lost |= _lost_among(page, numbers)
         matches = [each for each in page["lines"] if line <= each["line"] < numbers.stop]
         for match in matches:
@@ -101,9 +102,9 @@ def print_matches(
     return OK
 
 
-def _read(options: Options, path: str, **query: Any) -> Any:
-    page = options.get(path, gaps=1, **query)
-    return options.get(path, gaps=1, lost=1, **query) if page["missing"] else page
+def _read(options: Options, route: Route[Page], **query: Any) -> Page:
+    page = options.get(route, gaps=1, **query)
+    return options.get(route, gaps=1, lost=1, **query) if page["missing"] else page
 
 
 def _lost_among(page: LogLines | LogMatches, numbers: range) -> dict[int, LostLines]:

@@ -12,9 +12,10 @@ from peercron.cli.name_hints import GroupMistakenForCommand, name_of
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, format_instant, in_zone, print_line, print_rows, short_name, terminal_width
 from peercron.cli.terminal.job_output import plain_reason
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
-    from peercron.formats.api.history import FoundLine, FoundLines, SearchGap
+    from peercron.formats.api.history import FoundLine, SearchGap
 
 #: A node may need this long to ask the other members, and to fetch outputs from workers.
 SEARCH_S: Final = 40.0
@@ -50,7 +51,7 @@ def grep(text: str, since: str | None, job: str | None, count: int) -> int:
     options = options_of()
     given = {"text": text, "since": since, "job": job, "limit": count}
     params = options.read_params | {name: value for name, value in given.items() if value is not None}
-    answer: FoundLines = options.connection().request("GET", "/v1/logs", params=params, answer_s=SEARCH_S).json
+    answer = options.connection().ask(routes.SEARCH_LOGS, params=params, answer_s=SEARCH_S)
     columns: tuple[Column[FoundLine], ...] = (
         Column("JOB", lambda row: short_name(row["job"])),
         Column("SLOT", lambda row: format_instant(row["scheduled_for"] or None, options), priority=1),

@@ -10,10 +10,10 @@ from peercron.cli.administration.completion import named
 from peercron.cli.monitoring.history.ended_runs import bytes_text, duration_text, print_missing
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_message, print_record, print_rows
-from peercron.cli.route_paths import job_path
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
-    from peercron.formats.api.history import JobHistory, JobWeek
+    from peercron.formats.api.history import JobWeek
 
 #: The command says that a job became faster or slower only if its median duration changed by at least this much: 0.1
 #: means 10 %.
@@ -32,7 +32,7 @@ def history(name: str, days: int) -> None:
     """
     options = options_of()
     options.use_zone("UTC")
-    answer: JobHistory = options.get(job_path(name, "/history"), days=days)
+    answer = options.get(routes.GET_JOB_HISTORY.of(name), days=days)
     columns: tuple[Column[JobWeek], ...] = (
         Column("WEEK (UTC)", lambda row: row["week"][:10]),
         Column("RUNS", lambda row: str(row["runs"])),

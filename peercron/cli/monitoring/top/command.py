@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Event, Thread
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -20,23 +20,22 @@ from peercron.cli.errors import OK
 from peercron.cli.monitoring.problems import Fetched, fetch_problems
 from peercron.cli.options import Options, common, duration, options_of
 from peercron.cli.output import in_zone, print_record, short_name, terminal_width, uses_colors
-from peercron.cli.route_paths import job_path
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.cli.terminal.lines import wrap
 from peercron.clock import SystemClock
 from peercron.errors import Busy, NoLeader, PeercronError, Unreachable
+from peercron.formats.api import routes
+from peercron.formats.api.routes import Route
 
 if TYPE_CHECKING:
     from rich.console import Console
 
     from peercron.cli.monitoring.top.job_list import Action, JobList
     from peercron.client import Connection
-    from peercron.formats.api.jobs import Explanation
     from peercron.formats.api.members import MemberView
-    from peercron.formats.api.overview import JobSummaries, JobSummary, Overview
+    from peercron.formats.api.overview import JobSummary, Overview
 
-PATH = "/v1/overview"
-JOBS = "/v1/overview/jobs"
+_ACTIONS: dict[str, Route[Any]] = {"run": routes.RUN_JOB, "pause": routes.PAUSE_JOB, "resume": routes.RESUME_JOB}
 #: The live screen spends at most this fraction of its time on jobs and problems, so long lists refresh less often.
 JOBS_SHARE = 0.1
 #: Maximum wait for an answer from one node. It is short: if a node hangs, the next one is asked soon.
@@ -106,7 +105,7 @@ class OverviewSource:
     def fetch_jobs(self) -> list[JobSummary]:
         """Return a short row for each job, from the node that has answered last."""
         connection = self._connection(self.addresses[0])
-        answer: JobSummaries = connection.request("GET", JOBS, params={"consistency": "stale"}).json
+        answer = connection.ask(routes.LIST_JOB_SUMMARIES, params={"consistency": "stale"})
         return answer["jobs"]
 
     def fetch_problems(self) -> Fetched:
@@ -115,8 +114,7 @@ class OverviewSource:
 
     def _fetch_from(self, address: str, rows: int) -> Overview:
         params = {"limit": rows, "consistency": "stale"}
-        overview: Overview = self._connection(address).request("GET", PATH, params=params).json
-        return overview
+        return self._connection(address).ask(routes.GET_OVERVIEW, params=params)
 
     def _connection(self, address: str) -> Connection:
         from peercron.client import Connection
@@ -210,11 +208,11 @@ def _ask_cluster(options: Options, jobs: JobList, action: Action, console: Conso
     """Send the request that a pressed key stands for, and put the answer of the cluster into `jobs`."""
     from peercron.cli.monitoring.top.job_output import last_lines, output_rows
 
-    path, name = job_path(action.job), short_name(action.job)
+    name = short_name(action.job)
     try:
         connection = options.connection()
         if action.verb == "why":
-            explanation: Explanation = connection.request("GET", f"{path}/explain").json
+            explanation = connection.ask(routes.EXPLAIN_JOB.of(action.job))
             sentences = [in_zone(plain_reason(sentence)) for sentence in explanation["why"]]
             why = [line for sentence in sentences for line in wrap(sentence, console.width)]
             jobs.text, jobs.line = output_rows([name, "", *why], console), 0
@@ -224,7 +222,7 @@ def _ask_cluster(options: Options, jobs: JobList, action: Action, console: Conso
             jobs.text = [f"output of run {run}", "", *output_rows(lines, console)]
             jobs.line = max(0, len(jobs.text) - (console.size.height - HEAD))
         else:
-            connection.request("POST", f"{path}:{action.verb}")
+            connection.ask(_ACTIONS[action.verb].of(action.job))
             jobs.note = f"{name}: {action.verb}"
     except StopIteration:
         jobs.note = f"{name} has not run yet"

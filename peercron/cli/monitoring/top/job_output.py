@@ -11,12 +11,11 @@ from rich.console import Console
 from rich.style import Style
 from rich.text import Text
 
-from peercron.cli.route_paths import run_path
 from peercron.core.terminal_text import coloured_line
+from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.client import Connection
-    from peercron.formats.api.run_logs import LogLines
 
 #: Only this many lines from the end of an output are shown. No further page is read after LOG_CHARS_MAX.
 LOG_LINES: Final = 2_000
@@ -38,7 +37,7 @@ def last_lines(connection: Connection, run_id: str) -> list[str]:
     while first > 1 and len(lines) < LOG_LINES and sum(map(len, lines)) < LOG_CHARS_MAX and not missing:
         before = min(PAGE_LINES, LOG_LINES - len(lines))
         params = {"attempt": attempt, "line": first, "before": before, "limit": 0, "gaps": 1}
-        page: LogLines = connection.request("GET", run_path(run_id, "/log/lines"), params=params).json
+        page = connection.ask(routes.READ_RUN_LOG_LINES.of(run_id), params=params)
         missing = page["missing"]
         if not page["lines"] or (missing and lines):  # without its source, an output has other line numbers
             break
