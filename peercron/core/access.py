@@ -46,6 +46,10 @@ class Rights:
         """Return the namespaces in which the caller has the scope, or None if it has it in the whole cluster."""
         return None if scope in self.everywhere else frozenset(name for each, name in self.confined if each is scope)
 
+    def hides_values(self, namespace: str = "") -> bool:
+        """Return whether the caller gets placeholders for the values of jobs there; see `jobspec.hidden_values`."""
+        return not self.has(Scope.JOBS, namespace)
+
     def texts(self) -> list[str]:
         """Return the scopes as users write them.
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import find_error_line, shortened
 from peercron.core.model.flows import ALONE
-from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.history_rows import HistoryRow, Unwritten
 from peercron.core.model.runs import LIVE_RUN_STATES, LedgerEntry, Run, RunState
 from peercron.core.queries.runs.history_rows import named_nodes, raw_row_of_run, row_of_entry
 from peercron.core.queries.runs.lookups import packed_since
@@ -24,14 +24,17 @@ if TYPE_CHECKING:
     from peercron.formats.api.history import EndedRun
     from peercron.formats.api.runs import RunView
 
-Row = TypeVar("Row")
 #: The error line of a run is shortened to this length.
 LAST_LINE_LENGTH_MAX: Final = 200
 
 
-def with_last_line(row: Row) -> Row:
+def with_last_line(row: Unwritten) -> Unwritten:
     """Return a row of `ClusterState.unwritten` as the history has it: with the error line in place of the output."""
-    if type(row) is not HistoryRow or not row.output_tail:
+    return _with_last_line(row) if type(row) is HistoryRow else row
+
+
+def _with_last_line(row: HistoryRow) -> HistoryRow:
+    if not row.output_tail:
         return row
     return replace(
         row, last_line=shortened(find_error_line(row.output_tail).text, LAST_LINE_LENGTH_MAX), output_tail=""
@@ -39,7 +42,7 @@ def with_last_line(row: Row) -> Row:
 
 
 def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
-    return with_last_line(raw_row_of_run(state, run))
+    return _with_last_line(raw_row_of_run(state, run))
 
 
 def known_rows(

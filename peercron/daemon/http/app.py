@@ -26,10 +26,11 @@ from peercron.daemon.http.interfaces import (
     OUTPUT_COPIES,
     PEERS,
     QUEUE_WAITERS,
+    RECENT_OUTPUTS,
     STATE_FEED,
 )
 from peercron.daemon.http.origin_and_host_checks import reject_cross_origin
-from peercron.daemon.http.outputs.recent import RECENT_OUTPUTS, RecentOutputs
+from peercron.daemon.http.outputs.recent import RecentOutputs
 from peercron.daemon.http.polled_results import REUSED_RESULTS
 from peercron.daemon.http.port import HttpPort
 from peercron.daemon.http.request_parameters import Handler, Route, allows_stale, check_names, fresh_state

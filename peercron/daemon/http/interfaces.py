@@ -7,6 +7,7 @@ from aiohttp import web
 
 from peercron.clock import Clock
 from peercron.daemon.background.tasks import BackgroundTasks
+from peercron.daemon.http.outputs.recent import RecentOutputs
 from peercron.execution.outputs.copies import OutputCopies
 from peercron.node.lock_waiters import LockWaiters
 from peercron.node.port import NodePort
@@ -24,6 +25,7 @@ STATE_FEED: web.AppKey[StateFeed] = web.AppKey("state_feed", StateFeed)
 PEERS: web.AppKey[aiohttp.ClientSession] = web.AppKey("peers", aiohttp.ClientSession)
 #: Copies of the output of attempts that ran on other nodes.
 OUTPUT_COPIES: web.AppKey[OutputCopies] = web.AppKey("output_copies", OutputCopies)
+RECENT_OUTPUTS: web.AppKey[RecentOutputs] = web.AppKey("recent_outputs", RecentOutputs)
 #: The node's TLS certificates, or None if the node does not use TLS.
 CERTIFICATES: web.AppKey[NodeCertificates | None] = web.AppKey("certificates")
 

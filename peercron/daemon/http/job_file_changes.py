@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from aiohttp import web
-
 from peercron.core.apply.job_moves import due_moves
 from peercron.core.apply.jobs import find
 from peercron.core.cluster_state import ClusterState
@@ -20,12 +18,10 @@ from peercron.core.queries.jobs.file_pauses import is_exported_as_paused_by_hand
 from peercron.core.queries.jobs.owners import own_moves
 from peercron.core.queries.jobs.revisions import waiting_on_own_revision
 from peercron.core.queries.jobs.statuses import pause_after, pause_of
-from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.job_file_resources import (
     PlannedResources,
 )
-from peercron.daemon.http.rights import hides_values, rights_of
-from peercron.daemon.http.visible_node import visible_node
+from peercron.daemon.overview.authors import Author
 from peercron.daemon.overview.inheritance_preview import Inheritance
 from peercron.daemon.overview.job_preview import (
     PREVIEWS_MAX,
@@ -72,23 +68,23 @@ async def _notes_on_renames(
 
 
 async def job_changes(
-    request: web.Request, state: ClusterState, document: JobsDocument, owned: list[Job], command: ApplyJobs
+    author: Author, state: ClusterState, document: JobsDocument, owned: list[Job], command: ApplyJobs
 ) -> list[api.Change]:
     """Return how the file changes each job. An unchanged job gets only the notes on keys that have no effect."""
-    specs, now_ms = {spec.key: spec for spec in document.specs}, request.app[CLOCK].wall_ms()
+    specs, now_ms = {spec.key: spec for spec in document.specs}, author.clock.wall_ms()
     planned = {key: spec.definition for key, spec in specs.items()}
     former_keys = {new: old for old, new in due_moves(state, own_moves(state, command, planned), specs).items()}
     changes = await list_cooperatively(
-        _differences(request, state, specs, former_keys, owned, now_ms, is_file=command.is_file)
+        _differences(author, state, specs, former_keys, owned, now_ms, is_file=command.is_file)
     )
-    renames = await _notes_on_renames(visible_node(request).state, document, changes, command.prune_owner is not None)
+    renames = await _notes_on_renames(author.visible_state, document, changes, command.prune_owner is not None)
     changed = [change for change in changes if change["action"] in ("create", "update")]
-    seen = _SeenState(request, state, document)
+    seen = _SeenState(author, state, document)
     await _preview_changes(state, seen, specs, changed, now_ms)
     async for change in iterate_cooperatively(each for each in changes if each["action"] == "unchanged"):
         _add_notes(change, notes_on_obstacles(seen.now(), planned[change["job"]], now_ms))
-    await _note_defaults(request, state, document, changes)
-    node = node_of(request).status()
+    await _note_defaults(author, state, document, changes)
+    node = author.node.status()
     async for change in iterate_cooperatively(each for each in changes if each["action"] != "delete"):
         is_changed = change["action"] != "unchanged"
         _add_notes(change, notes_on_user(planned[change["job"]], node, only_known=not is_changed))
@@ -112,8 +108,8 @@ async def job_changes(
 class _SeenState:
     """The state as the sender of a file sees it, with the calendars, pools and channels of the file."""
 
-    def __init__(self, request: web.Request, state: ClusterState, document: JobsDocument) -> None:
-        self._state, self._rights, self._resources = state, rights_of(request), PlannedResources(document.resources)
+    def __init__(self, author: Author, state: ClusterState, document: JobsDocument) -> None:
+        self._state, self._rights, self._resources = state, author.rights, PlannedResources(document.resources)
         self._index, self._seen = -1, state
 
     def now(self) -> ClusterState:
@@ -158,19 +154,19 @@ def _add_notes(change: api.Change, notes: Iterable[str]) -> None:
 
 
 async def _note_defaults(
-    request: web.Request, state: ClusterState, document: JobsDocument, changes: list[api.Change]
+    author: Author, state: ClusterState, document: JobsDocument, changes: list[api.Change]
 ) -> None:
     """Add the notes on inherited params and on the default concurrency. Unchanged jobs get them too."""
     planned = {spec.key: spec.definition for spec in document.specs}
-    on_concurrency = notes_on_concurrency(_SeenState(request, state, document).now(), document.specs)
-    inheritance = Inheritance(visible_state(state, rights_of(request)), planned)
+    on_concurrency = notes_on_concurrency(_SeenState(author, state, document).now(), document.specs)
+    inheritance = Inheritance(visible_state(state, author.rights), planned)
     async for change in iterate_cooperatively(each for each in changes if each["job"] in planned):
         key = change["job"]
         _add_notes(change, [*inheritance.notes(planned[key]), *filter(None, [on_concurrency.get(key)])])
 
 
 async def notes_of_lost_answer(
-    request: web.Request,
+    author: Author,
     state: ClusterState,
     document: JobsDocument,
     changes: list[api.Change],
@@ -180,9 +176,9 @@ async def notes_of_lost_answer(
 
     The first try may have changed any job, so each one gets the notes of a changed job.
     """
-    planned, now_ms = {spec.key: spec.definition for spec in document.specs}, request.app[CLOCK].wall_ms()
+    planned, now_ms = {spec.key: spec.definition for spec in document.specs}, author.clock.wall_ms()
     found = [f"{each['kind']} {each['name']}: {note}" for each in of_resources for note in each.get("notes", ())]
-    seen = _SeenState(request, state, document)
+    seen = _SeenState(author, state, document)
     async for change in iterate_cooperatively(changes):
         key, notes = change["job"], change.get("notes", [])
         if change["action"] == "unchanged":
@@ -211,7 +207,7 @@ def note_waiting_runs(state: ClusterState, job: Job | None, spec: JobSpec, chang
 
 
 def _differences(
-    request: web.Request,
+    author: Author,
     state: ClusterState,
     specs: dict[str, JobSpec],
     former_keys: dict[str, str],
@@ -227,7 +223,7 @@ def _differences(
             returns = returning_job(state, spec.definition, now_ms, is_file=is_file) is not None
             yield {"job": key, "action": "create", "returns": True} if returns else {"job": key, "action": "create"}
             continue
-        change = difference(request, job, spec, now_ms, is_file=is_file)
+        change = difference(author, job, spec, now_ms, is_file=is_file)
         if job.key != key:
             change["moved_from"] = job.key
         yield change
@@ -237,7 +233,7 @@ def _differences(
             yield deletion(state, job)
 
 
-def difference(request: web.Request, job: Job, spec: JobSpec, now_ms: int, *, is_file: bool = False) -> api.Change:
+def difference(author: Author, job: Job, spec: JobSpec, now_ms: int, *, is_file: bool = False) -> api.Change:
     """Return how `spec` changes an existing job: the action, and the old and new value of each changed key.
 
     A value is None if the key is missing.
@@ -249,7 +245,7 @@ def difference(request: web.Request, job: Job, spec: JobSpec, now_ms: int, *, is
         pause = pause_after_file(job, spec.paused, spec.status, now_ms)
         paused = pause is not None
     before, after = render_job(job.definition, paused=job.paused), render_job(spec.definition, paused=paused)
-    if hides_values(request, job.definition.namespace):
+    if author.rights.hides_values(job.definition.namespace):
         before, after = hidden_pair(before, after)
     if pause is not None:
         was_by_hand = is_file and is_exported_as_paused_by_hand(job)

@@ -55,11 +55,6 @@ def visible_namespaces(request: web.Request) -> frozenset[str] | None:
     return rights_of(request).namespaces(Scope.READ)
 
 
-def hides_values(request: web.Request, namespace: str = "") -> bool:
-    """Return whether the sender gets placeholders for the values of a namespace's jobs; see `jobspec.hidden_values`."""
-    return not rights_of(request).has(Scope.JOBS, namespace)
-
-
 def require(request: web.Request, scope: Scope, namespace: str = "") -> None:
     """Raise Refused unless the sender has the scope in this namespace. Without one: in the whole cluster."""
     if not rights_of(request).has(scope, namespace):

@@ -11,12 +11,10 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 import aiohttp
-from aiohttp import web
 
 from peercron.core.model.members import Member
 from peercron.daemon.background.outgoing_session import url_of
-from peercron.daemon.http.auth import forwarded_credentials
-from peercron.daemon.http.interfaces import CERTIFICATES, PEERS, node_of
+from peercron.daemon.http.outputs.reader import Reader
 from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE, MAY_BE_LOST, ORIGINAL, Absent
 from peercron.formats.outputs.frames import MEDIA_TYPE, FrameReader, Note
 from peercron.formats.outputs.losses import Incomplete, Loss
@@ -57,7 +55,7 @@ class Members:
 
     def __init__(
         self,
-        request: web.Request,
+        reader: Reader,
         run_id: str,
         attempt: int,
         offset: int,
@@ -65,9 +63,9 @@ class Members:
         *,
         is_repeated: bool = False,
     ) -> None:
-        self._request, self._offset, self._responses = request, offset, responses
+        self._reader, self._offset, self._responses = reader, offset, responses
         self._run_id = run_id
-        consistency = "stale" if is_repeated else request.query.get("consistency", "linearizable")
+        consistency = "stale" if is_repeated else reader.consistency
         #: The members that `ask_all` has found to have lost the output.
         self.losses: list[Answer] = []
         self._query = {"attempt": str(attempt), "consistency": consistency, "offset": str(offset)}
@@ -100,16 +98,16 @@ class Members:
         return best
 
     async def _get(self, member: Member, *, takes_copy: bool) -> aiohttp.ClientResponse:
-        request, node = self._request, node_of(self._request)
+        reader, node = self._reader, self._reader.node
         url = url_of(node, member, f"/v1/runs/{quote(self._run_id, safe='')}/log")
-        headers = {FORWARDED: node.name, "Accept": MEDIA_TYPE, **forwarded_credentials(request)}
+        headers = {FORWARDED: node.name, "Accept": MEDIA_TYPE, **reader.credentials()}
         headers |= {} if takes_copy else {LOG_SOURCE: ORIGINAL}
-        certificates = request.app[CERTIFICATES]
+        certificates = reader.certificates
         tls = certificates.current.http_client if certificates else True
         try:
             with tls_errors():
                 async with asyncio.timeout(PEER_ANSWER_S if member.open else LOST_ANSWER_S):
-                    response = await request.app[PEERS].get(url, params=self._query, headers=headers, ssl=tls)
+                    response = await reader.peers.get(url, params=self._query, headers=headers, ssl=tls)
         except ssl.SSLError as error:
             reason = tls_failure(error)
             log.warning("peer_refused", extra={"origin": member.info.http, "reason": reason})
@@ -134,17 +132,17 @@ class Members:
         return Loss.NONE
 
     async def _framed(self, response: aiohttp.ClientResponse) -> AsyncIterator[Piece]:
-        reader = FrameReader(self._offset)
+        frames = FrameReader(self._offset)
         try:
             while chunk := await _next_chunk(response):
-                for part in reader.feed(chunk):
+                for part in frames.feed(chunk):
                     if isinstance(part, Note) and part.loss:
                         raise Incomplete("a member has lost the rest", part.loss)
                     if isinstance(part, Piece) and part.data:
                         yield part
         except ValueError as error:
             raise ConnectionAbortedError(f"a member has sent an invalid output: {error}") from None
-        if not reader.has_ended:
+        if not frames.has_ended:
             raise ConnectionAbortedError("the output broke off")
 
 

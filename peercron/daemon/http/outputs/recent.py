@@ -14,12 +14,11 @@ from itertools import pairwise
 from typing import Final, TypeVar
 
 import aiohttp
-from aiohttp import web
 
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, AttemptState
 from peercron.core.queries.runs.counted_shards import is_one_of_many
-from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.outputs.line_index import HELD_SEGMENTS, LineIndex, Segment, joined
+from peercron.daemon.http.outputs.reader import Reader
 from peercron.daemon.http.outputs.sources import Wanted, open_output
 from peercron.daemon.http.outputs.stored import Missing, is_cut
 from peercron.execution.outputs.output import split_tail
@@ -105,16 +104,16 @@ class RecentOutputs:
 
     async def read(
         self,
-        request: web.Request,
+        reader: Reader,
         wanted: Wanted,
-        reader: Callable[[KeptOutput], Awaitable[T]],
+        make: Callable[[KeptOutput], Awaitable[T]],
         *,
         passes_damage: bool = False,
     ) -> T:
-        """Return what `reader` makes of the output. It is called again if the output changes under it."""
-        known = self._known(wanted, request.app[CLOCK].monotonic())
+        """Return the result of `make` for the output. It is called again if the output changes under it."""
+        known = self._known(wanted, reader.clock.monotonic())
         output = KeptOutput(
-            known.index, partial(_pieces, request, wanted, known), _has_ended(wanted), lost_end=lambda: known.lost_end
+            known.index, partial(_pieces, reader, wanted, known), _has_ended(wanted), lost_end=lambda: known.lost_end
         )
         try:
             async with known.updating:
@@ -126,21 +125,21 @@ class RecentOutputs:
                     known.is_final = output.has_ended and not is_lost and not known.lost_end
             for _ in range(TRIES_MAX):
                 try:
-                    return await reader(output)
+                    return await make(output)
                 except _Dropped as dropped:
                     known.index.drop_before(dropped.offset)
             known.index.drop_before(known.index.size)
-            return await reader(output)
+            return await make(output)
         except _OutOfReach as error:
             if passes_damage and error.missing.loss is Loss.CERTAIN:
                 if known.is_final:  # its index is older than the damage
                     self._outputs.pop((wanted.run.id, wanted.token), None)
                 with suppress(_OutOfReach, _Dropped):
-                    return await reader(await _around_damage(request, wanted, known))
+                    return await make(await _around_damage(reader, wanted, known))
                 known.intact = None
-            return await reader(_from_tail(wanted, error.missing))
+            return await make(_from_tail(wanted, error.missing))
         finally:
-            known.used_s = request.app[CLOCK].monotonic()
+            known.used_s = reader.clock.monotonic()
 
     def _known(self, wanted: Wanted, now_s: float) -> _Known:
         self._outputs = {
@@ -154,9 +153,6 @@ class RecentOutputs:
         if len(self._outputs) > OUTPUTS_MAX:
             del self._outputs[next(iter(self._outputs))]
         return known
-
-
-RECENT_OUTPUTS: web.AppKey[RecentOutputs] = web.AppKey("recent_outputs", RecentOutputs)
 
 
 def _has_ended(wanted: Wanted) -> bool:
@@ -183,11 +179,11 @@ async def _update(output: KeptOutput) -> None:
                 index.drop_before(oldest.offset)
 
 
-async def _pieces(request: web.Request, wanted: Wanted, known: _Known, offset: int) -> AsyncGenerator[Piece, None]:
+async def _pieces(reader: Reader, wanted: Wanted, known: _Known, offset: int) -> AsyncGenerator[Piece, None]:
     """Yield the pieces of the files of an output, but never its replicated tail. Raises _OutOfReach."""
     doubtful: Piece | None = None
     try:
-        async with open_output(request, wanted, offset) as opened:
+        async with open_output(reader, wanted, offset) as opened:
             while True:
                 async with asyncio.timeout(CHUNK_S):
                     piece = await anext(opened.pieces, None)
@@ -207,16 +203,16 @@ async def _pieces(request: web.Request, wanted: Wanted, known: _Known, offset: i
         raise _OutOfReach(_BROKEN) from None
 
 
-async def _around_damage(request: web.Request, wanted: Wanted, known: _Known) -> KeptOutput:
+async def _around_damage(reader: Reader, wanted: Wanted, known: _Known) -> KeptOutput:
     """Return the intact parts of a damaged output. Raises _OutOfReach."""
     async with known.updating:
-        index = known.intact = known.intact or await _index_of_intact(request, wanted)
+        index = known.intact = known.intact or await _index_of_intact(reader, wanted)
 
     async def pieces(offset: int) -> AsyncGenerator[Piece, None]:
         for start, following in pairwise([0, *index.losses, index.size]):
             end = max((each.end for each in index.segments if each.offset < following), default=0)
             if offset < end:
-                async with aclosing(_pieces(request, wanted, known, max(start, offset))) as stream:
+                async with aclosing(_pieces(reader, wanted, known, max(start, offset))) as stream:
                     async for piece in stream:
                         yield piece
                         if piece.end >= end:
@@ -225,11 +221,11 @@ async def _around_damage(request: web.Request, wanted: Wanted, known: _Known) ->
     return KeptOutput(index, pieces, _has_ended(wanted), lost_end=lambda: index.damaged_end)
 
 
-async def _index_of_intact(request: web.Request, wanted: Wanted) -> LineIndex:
+async def _index_of_intact(reader: Reader, wanted: Wanted) -> LineIndex:
     """Index the parts whose lines can be numbered. The replicated tail is none of them. Raises _OutOfReach."""
     index = LineIndex()
     try:
-        async with open_output(request, wanted, 0) as opened:
+        async with open_output(reader, wanted, 0) as opened:
             while (part := await asyncio.wait_for(anext(opened.parts, None), CHUNK_S)) is not None:
                 if not isinstance(part, Piece) or part.line_feeds_before_segment is None:
                     index.damaged_end = opened.missing.cause if opened.missing else "the output is damaged"

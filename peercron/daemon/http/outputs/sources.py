@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import aiohttp
-from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
@@ -22,15 +21,10 @@ from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.nodes.workers import worker_named
 from peercron.core.queries.runs.counted_shards import is_one_of_many
 from peercron.core.queries.runs.lookups import find_run
-from peercron.daemon.http.auth import authorize_again
-from peercron.daemon.http.disconnects import is_disconnected
-from peercron.daemon.http.interfaces import BACKGROUND, node_of
 from peercron.daemon.http.outputs.of_members import Members, NoAnswer
 from peercron.daemon.http.outputs.of_workers import WorkerOutput, ran_on_worker
+from peercron.daemon.http.outputs.reader import Reader
 from peercron.daemon.http.outputs.stored import (
-    FORWARDED,
-    LOG_SOURCE,
-    ORIGINAL,
     Absent,
     Missing,
     copy_paths,
@@ -38,8 +32,7 @@ from peercron.daemon.http.outputs.stored import (
     is_live,
     rest_from_tail,
 )
-from peercron.daemon.http.request_parameters import fresh_state
-from peercron.errors import Refused, RunNotFound
+from peercron.errors import Refused
 from peercron.execution.outputs.copies import SUFFIX
 from peercron.execution.outputs.holdings import attempt_ends_at
 from peercron.execution.outputs.output import split_tail
@@ -48,9 +41,7 @@ from peercron.first_use import dataclass
 from peercron.formats.outputs.frames import Note
 from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.pieces import Piece
-from peercron.node.history_queries import find_old_run
 from peercron.units import counted
-from peercron.views.history import run_of_row
 
 #: The pause between two reads of a followed output, and the pause after a read that has found no source.
 FOLLOW_INTERVAL_S: Final = 0.2
@@ -72,7 +63,7 @@ class _Ended(Exception):
 
 
 class Wanted(NamedTuple):
-    """The attempt whose output a request asks for."""
+    """The attempt whose output a reader asks for."""
 
     run: Run
     #: None: the run has no attempt, or only the history has the run.
@@ -95,33 +86,6 @@ class Wanted(NamedTuple):
         return Wanted(run, attempt) if run and attempt else self
 
 
-async def find_attempt(request: web.Request, number: int, *, wait: bool = False) -> Wanted:
-    """Return the attempt with this number (0: the newest) of the run in the path. Raises RunNotFound or Refused.
-
-    `wait`: wait for the first attempt if the run has not started yet.
-    """
-    node, run_id = node_of(request), request.match_info["id"]
-    run = find_run(await fresh_state(request), run_id)
-    if run is None:
-        row = await find_old_run(node, run_id)
-        if row is None:
-            raise RunNotFound(run_id)
-        if number not in (0, row.attempts):
-            known = f"only its last attempt, number {row.attempts}, is still known"
-            raise Refused("not_found", f"run {run_id} is old: {known}")
-        return Wanted(run_of_row(row), row=row)
-    while not run.attempts and run.finished_ms is None and wait and not is_disconnected(request):
-        await node.wait_changed(node.state.index, FOLLOW_INTERVAL_S)
-        found = find_run(node.state, run.id)
-        if found is None:
-            return Wanted(run)
-        run = found
-    matching = [attempt for attempt in run.attempts if number in (0, attempt.n)]
-    if number and not matching:
-        raise RunNotFound(f"{run.id} attempt {number}")
-    return Wanted(run, matching[-1] if matching else None)
-
-
 def worker_of(state: ClusterState, wanted: Wanted) -> str:
     """Return the id of the worker that ran the attempt, or "" if a member did, or it is unknown."""
     if wanted.attempt is not None:
@@ -130,26 +94,24 @@ def worker_of(state: ClusterState, wanted: Wanted) -> str:
     return worker.info.id if worker is not None else ""
 
 
-async def pause_following(request: web.Request, wanted: Wanted, pause_s: float = FOLLOW_INTERVAL_S) -> None:
+async def pause_following(reader: Reader, wanted: Wanted, pause_s: float = FOLLOW_INTERVAL_S) -> None:
     """Wait until the pause is over or the attempt ends. Raises ConnectionAbortedError if the token was revoked."""
-    node = node_of(request)
+    node = reader.node
     with suppress(TimeoutError):
         async with asyncio.timeout(pause_s):
             while wanted.attempt is not None and is_live(node.state, wanted.run.id, wanted.attempt):
                 await node.wait_changed(node.state.index, pause_s)
     try:
-        authorize_again(request)
+        reader.authorize_again()
     except Refused as refused:  # abort, so that the client sees that output is missing
         raise ConnectionAbortedError(refused.message) from None
 
 
 @asynccontextmanager
-async def open_output(
-    request: web.Request, wanted: Wanted, offset: int, *, follow: bool = False
-) -> AsyncIterator[Opened]:
+async def open_output(reader: Reader, wanted: Wanted, offset: int, *, follow: bool = False) -> AsyncIterator[Opened]:
     """Open an output from byte `offset` on. With `follow`, it goes on until the attempt ends."""
     async with AsyncExitStack() as responses:
-        opened = Opened(request, wanted, offset, responses)
+        opened = Opened(reader, wanted, offset, responses)
         await opened.start(follow=follow)
         async with aclosing(opened.parts), aclosing(opened.pieces):
             yield opened
@@ -167,10 +129,10 @@ class Opened:
     #: Only the pieces that have data, up to the first part that is lost.
     pieces: AsyncGenerator[Piece, None]
 
-    def __init__(self, request: web.Request, wanted: Wanted, offset: int, responses: AsyncExitStack) -> None:
-        self._request, self._node, self._wanted = request, node_of(request), wanted
+    def __init__(self, reader: Reader, wanted: Wanted, offset: int, responses: AsyncExitStack) -> None:
+        self._reader, self._node, self._wanted = reader, reader.node, wanted
         self._offset, self._responses = offset, responses
-        self._search = _Search(request, wanted, responses)
+        self._search = _Search(reader, wanted, responses)
         #: The value of the header LOG_SOURCE.
         self.source = "file"
         #: Why no file was reached, or no longer. The last pieces then come from the tail in the replicated state.
@@ -184,7 +146,7 @@ class Opened:
             if isinstance(found, Missing):
                 self.missing = found if self._wanted.token else None
                 # A member tells another that the worker has answered, and has no file.
-                is_told = FORWARDED in self._request.headers and self._search.worker_lacks_file
+                is_told = self._reader.is_member and self._search.worker_lacks_file
                 self.source = (Absent.FILE if is_told else Absent.SOURCE).value
             self.parts = self._once(found)
         self.pieces = self._pieces()
@@ -231,7 +193,7 @@ class Opened:
 
     async def _after_damage(self, missing: Missing) -> tuple[int, AsyncIterator[Piece]] | None:
         """Return the offset and the pieces with which an output goes on after a segment that is lost everywhere."""
-        if missing.loss is not Loss.CERTAIN or FORWARDED in self._request.headers:
+        if missing.loss is not Loss.CERTAIN or self._reader.is_member:
             return None
         tail_offset = split_tail(self._wanted.attempt.output_tail)[0] if self._wanted.attempt else 0
         for passed in range(1, DAMAGED_SEGMENTS_MAX + 1):
@@ -246,7 +208,7 @@ class Opened:
 
     async def _followed(self) -> AsyncGenerator[Piece | Note, None]:
         tries, was_seen_live = LAST_TRIES, False
-        while not is_disconnected(self._request):
+        while not self._reader.is_gone():
             # First check whether the attempt is live, then read. In the other order, its last output could be missed.
             was_live, start = self._is_live(), self._offset
             was_seen_live |= was_live
@@ -263,16 +225,16 @@ class Opened:
             await self._responses.aclose()
             if was_live and missing is not None and missing.elsewhere:
                 # No sign of life: a client then tries another node, because this one may be cut off.
-                await pause_following(self._request, self._wanted, SEARCH_S)
+                await pause_following(self._reader, self._wanted, SEARCH_S)
             elif was_live:
                 yield Piece(self._offset, b"")
                 is_behind = self._offset - start >= OUTPUT_SEGMENT_BYTES
-                await pause_following(self._request, self._wanted, 0 if is_behind else FOLLOW_INTERVAL_S)
+                await pause_following(self._reader, self._wanted, 0 if is_behind else FOLLOW_INTERVAL_S)
             elif missing is not None and tries and self._may_return(missing):
                 tries -= 1
                 yield Piece(self._offset, b"")
                 await asyncio.sleep(SEARCH_S)
-                await pause_following(self._request, self._wanted)
+                await pause_following(self._reader, self._wanted)
             else:
                 # A client that followed the live output has read the bytes as they were written. So do not warn it that
                 # bytes which were never synced may be lost.
@@ -336,9 +298,9 @@ class _Reading:
 class _Search:
     """Tries the places of one output. The original comes first, because a copy may have less."""
 
-    def __init__(self, request: web.Request, wanted: Wanted, responses: AsyncExitStack) -> None:
-        self._request, self._node, self._wanted, self._responses = request, node_of(request), wanted, responses
-        self._is_forwarded = FORWARDED in request.headers
+    def __init__(self, reader: Reader, wanted: Wanted, responses: AsyncExitStack) -> None:
+        self._reader, self._node, self._wanted, self._responses = reader, reader.node, wanted, responses
+        self._is_forwarded = reader.is_member
         self._worker_id = worker_of(self._node.state, wanted)
         self._name = f"{file_stem(wanted.run.id, wanted.token)}.log"
         #: The member that has answered last for the node or worker that ran the attempt.
@@ -390,7 +352,7 @@ class _Search:
         raise _Ended(found)
 
     def _report_damage(self) -> None:
-        self._request.app[BACKGROUND].output_sender.replicator.note_damage(self._name)
+        self._reader.note_damage(self._name)
 
     async def _next_source(self, reading: _Reading, offset: int) -> AsyncIterator[Piece] | Missing:
         if reading.missing is None:
@@ -398,7 +360,7 @@ class _Search:
             reading.missing = found if isinstance(found, Missing) else Missing("", elsewhere=False)
             if not isinstance(found, Missing):
                 return found
-        if self._request.headers.get(LOG_SOURCE) != ORIGINAL and (copy := await self._in_copy(reading, offset)):
+        if self._reader.takes_copy and (copy := await self._in_copy(reading, offset)):
             return copy
         missing, attempt = reading.missing, reading.attempt
         if reading.loss:
@@ -424,7 +386,7 @@ class _Search:
             reading.note(Loss.CERTAIN, f"on node {node.name}")
             self._report_damage()
         members = Members(
-            self._request, wanted.run.id, wanted.number, offset, self._responses, is_repeated=self._source is not None
+            self._reader, wanted.run.id, wanted.number, offset, self._responses, is_repeated=self._source is not None
         )
         if not self._worker_id:
             return await self._at_its_node(members, reading)
@@ -477,7 +439,7 @@ class _Search:
     async def _in_copy(self, reading: _Reading, offset: int) -> AsyncIterator[Piece] | None:
         node = self._node
         run, attempt, _ = self._wanted.refreshed(node.state)
-        paths = copy_paths(self._request, run, self._wanted.token)
+        paths = copy_paths(self._reader, run, self._wanted.token)
         if (path := next((each for each in paths if each not in reading.used), None)) is not None:
             is_archived = path.name != f"{self._name}{SUFFIX}"
             reading.where, reading.is_local = "in the archive" if is_archived else f"on node {node.name}", True
@@ -489,7 +451,7 @@ class _Search:
         is_silent = attempt is not None and not attempt.output_tail and attempt.state is not AttemptState.LOST
         if is_silent and not (self._worker_id or reading.loss or is_one_of_many(run)):
             return None
-        members = Members(self._request, self._wanted.run.id, self._wanted.number, offset, self._responses)
+        members = Members(self._reader, self._wanted.run.id, self._wanted.number, offset, self._responses)
         asked = [each for each in self._others() if each.info.id not in reading.used]
         answer = await members.ask_all(asked, takes_copy=True)
         for each in members.losses:

@@ -9,13 +9,11 @@ from enum import Enum
 from pathlib import Path
 from typing import NamedTuple
 
-from aiohttp import web
-
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState, Run
 from peercron.core.queries.runs.counted_shards import is_one_of_many
-from peercron.daemon.http.interfaces import OUTPUT_COPIES, node_of
+from peercron.daemon.http.outputs.reader import Reader
 from peercron.execution.outputs.copies import archive_path, read_checked
 from peercron.execution.outputs.output import split_tail
 from peercron.formats.outputs.frames import Note
@@ -53,11 +51,11 @@ class Missing(NamedTuple):
     loss: Loss = Loss.NONE
 
 
-def copy_paths(request: web.Request, run: Run, token: int) -> Iterator[Path]:
+def copy_paths(reader: Reader, run: Run, token: int) -> Iterator[Path]:
     """Yield the copies of an output on this node and in the archive; see `daemon.background.output_sender`."""
-    if (path := request.app[OUTPUT_COPIES].path(run.id, token)) is not None:
+    if (path := reader.copies.path(run.id, token)) is not None:
         yield path
-    archive = node_of(request).settings.archive
+    archive = reader.node.settings.archive
     if archive is not None and is_file(archived := archive_path(archive, run, token)):
         yield archived
 

@@ -22,7 +22,7 @@ from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.preconditions import expected_revision
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list, revision_etag
-from peercron.daemon.http.rights import hides_values
+from peercron.daemon.http.rights import rights_of
 from peercron.daemon.http.routes.jobs.jobs import find_job, job_key, shown_job
 from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.job_preview import preview
@@ -192,5 +192,5 @@ def _revision_view(
 
 
 def _changes(request: web.Request, job: Job, before: Definition | None, after: Definition) -> api.Difference:
-    found = difference(before, after, hides_values=hides_values(request, job.definition.namespace))
+    found = difference(before, after, hides_values=rights_of(request).hides_values(job.definition.namespace))
     return {"summary": found.summary, "keys": found.keys, "diff": found.lines}

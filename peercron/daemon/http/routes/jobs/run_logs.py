@@ -10,10 +10,12 @@ from aiohttp import web
 
 from peercron.core.model.runs import AttemptState
 from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.interfaces import RECENT_OUTPUTS
+from peercron.daemon.http.output_readers import find_attempt, reader_of
 from peercron.daemon.http.outputs.lines import NumberedLines
 from peercron.daemon.http.outputs.matches import find_in
-from peercron.daemon.http.outputs.recent import RECENT_OUTPUTS, KeptOutput
-from peercron.daemon.http.outputs.sources import Wanted, find_attempt
+from peercron.daemon.http.outputs.recent import KeptOutput
+from peercron.daemon.http.outputs.sources import Wanted
 from peercron.formats.api import run_logs as api
 
 #: The outcomes of an attempt whose output has an error line.
@@ -27,8 +29,10 @@ async def read_lines(request: web.Request, query: api.LinesQuery) -> api.LogLine
     To follow an output, ask again from its last line on, until `ended` is true.
     """
     wanted = await find_attempt(request, query.attempt)
-    reader = partial(_lines, wanted, query)
-    return await request.app[RECENT_OUTPUTS].read(request, wanted, reader, passes_damage=query.gaps and query.lost)
+    make = partial(_lines, wanted, query)
+    return await request.app[RECENT_OUTPUTS].read(
+        reader_of(request), wanted, make, passes_damage=query.gaps and query.lost
+    )
 
 
 async def _lines(wanted: Wanted, query: api.LinesQuery, output: KeptOutput) -> api.LogLines:
@@ -66,8 +70,8 @@ async def find_matches(request: web.Request, query: api.MatchesQuery) -> api.Log
     """
     wanted = await find_attempt(request, query.attempt)
     recent = request.app[RECENT_OUTPUTS]
-    reader = partial(_matches, wanted, query, recent.searching)
-    return await recent.read(request, wanted, reader, passes_damage=query.gaps and query.lost)
+    make = partial(_matches, wanted, query, recent.searching)
+    return await recent.read(reader_of(request), wanted, make, passes_damage=query.gaps and query.lost)
 
 
 async def _matches(wanted: Wanted, query: api.MatchesQuery, turn: asyncio.Lock, output: KeptOutput) -> api.LogMatches:

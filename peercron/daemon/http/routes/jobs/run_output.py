@@ -8,7 +8,8 @@ import aiohttp
 from aiohttp import web
 
 from peercron.daemon.http.endpoints import serves_response
-from peercron.daemon.http.outputs.sources import Opened, find_attempt, open_output
+from peercron.daemon.http.output_readers import find_attempt, reader_of
+from peercron.daemon.http.outputs.sources import Opened, open_output
 from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE, MAY_BE_LOST
 from peercron.formats.api.runs import READ_LOG, LogQuery
 from peercron.formats.outputs.frames import END_FRAME, MEDIA_TYPE, Note, frame_of
@@ -26,7 +27,7 @@ async def run_log(request: web.Request, query: LogQuery) -> web.StreamResponse:
     offset and the times of each piece, so that a client can go on at any node.
     """
     wanted = await find_attempt(request, query.attempt, wait=query.follow)
-    async with open_output(request, wanted, query.offset, follow=query.follow) as opened:
+    async with open_output(reader_of(request), wanted, query.offset, follow=query.follow) as opened:
         if MEDIA_TYPE in request.headers.get("Accept", ""):
             return await _send(request, MEDIA_TYPE, opened.source, _frames(opened), may_be_lost=opened.may_be_lost)
         return await _send(request, _TEXT, opened.source, _text(opened, query.offset))

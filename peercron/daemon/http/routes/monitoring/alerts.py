@@ -27,7 +27,7 @@ from peercron.daemon.http.polled_results import current_problems
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list
-from peercron.daemon.http.rights import hides_values, lacks, own_namespace, rights_of
+from peercron.daemon.http.rights import lacks, own_namespace, rights_of
 from peercron.daemon.http.visible_node import fresh_visible_state, visible_node
 from peercron.formats.api import alerts as api
 from peercron.formats.api.endpoint import NoQuery
@@ -228,7 +228,7 @@ def _channel_view(request: web.Request, state: ClusterState, name: str, channel:
     return {
         "name": name,
         "kind": channel.kind.value,
-        "target": with_hidden_passwords(channel.target) if hides_values(request) else channel.target,
+        "target": with_hidden_passwords(channel.target) if rights_of(request).hides_values() else channel.target,
         "file": channel.file,
         "digest": channel.digest,
         "quiet": channel.quiet,

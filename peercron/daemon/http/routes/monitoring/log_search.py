@@ -17,6 +17,7 @@ from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import start_ms
 from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, PEERS, node_of
+from peercron.daemon.http.output_readers import reader_of
 from peercron.daemon.http.outputs.found_lines import without_duplicates
 from peercron.daemon.http.outputs.search.files import Coverage, Sought, live_attempts, search_files
 from peercron.daemon.http.outputs.search.remainder import Remainder
@@ -55,7 +56,7 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     node, state = node_of(request), await fresh_state(request)
     former_keys = await former_job_keys(node)
     sought = Sought(query.text, since_ms, query.job, limit + 1, state, former_keys, visible_namespaces(request))
-    remainder = None if FORWARDED in request.headers else Remainder(request, sought)
+    remainder = None if FORWARDED in request.headers else Remainder(reader_of(request), sought)
     others = [] if remainder is None else _others(node, state)
     asked = [asyncio.ensure_future(_ask(request, node, member, NODE_S)) for member in others]
     damaged: list[str] = []

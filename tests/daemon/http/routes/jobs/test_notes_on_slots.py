@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peercron.daemon.http.routes.jobs import calendars
+from peercron.daemon.overview import calendar_preview
 from tests.cli.conftest import Shell, shell
 from tests.daemon.http.conftest import Site
 
@@ -31,8 +31,8 @@ async def test_the_response_to_an_edit_names_a_slot_that_will_be_missed(site: Si
 
 
 async def test_an_edit_with_a_calendar_of_many_jobs_has_few_notes(site: Site, monkeypatch) -> None:
-    monkeypatch.setattr(calendars, "NOTES_MAX", 1)
-    monkeypatch.setattr(calendars, "PREVIEWS_MAX", 2)
+    monkeypatch.setattr(calendar_preview, "NOTES_MAX", 1)
+    monkeypatch.setattr(calendar_preview, "PREVIEWS_MAX", 2)
     await site.ask("PUT", "/v1/calendars/closed", {"days": ["sun"]})
     for name in ("a", "b"):
         await site.put_job(name, **JOB | {"calendar": {"exclude": ["closed"]}})
