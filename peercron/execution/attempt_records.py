@@ -31,7 +31,7 @@ class AttemptRecord(NamedTuple):
     shepherd: tuple[int, int]
     command: tuple[int, int]
     grace_s: float
-    #: False: the shepherd is of release 0.5, and keeps no `outputs.writer_status`.
+    #: Without this key, a node of 0.7.0 cannot vouch for the live output.
     has_writer_status: bool = True
 
 
@@ -72,7 +72,7 @@ def read_record(path: Path) -> AttemptRecord | None:
         found = json.loads(path.read_bytes())
         shepherd, command = ((int(pid), int(start)) for pid, start in (found["shepherd"], found["command"]))
         mark, boot, grace_s = str(found["mark"]), str(found["boot"]), float(found["grace_s"])
-        return AttemptRecord(mark, boot, shepherd, command, grace_s, has_writer_status="has_writer_status" in found)
+        return AttemptRecord(mark, boot, shepherd, command, grace_s)
     except (FileNotFoundError, ValueError, KeyError, TypeError):
         return None
 

@@ -79,8 +79,6 @@ class Parameters:
         self._untyped = None if self._all and self._all[0].name in params else _untyped_context(self._all)
         self._own_element = element
         self._has_warned = False
-        #: The parameters for which `_warn_of_text` has warned.
-        self._warned_of_text: set[str] = set()
         self._outer = _outer_kinds(function)
         self._defaults: Defaults | None = None
         #: The id of an annotation -> the annotation, which may be unhashable, and the type that it means.
@@ -138,7 +136,6 @@ class Parameters:
             return {POSITIONAL: list(args), **named}
         for parameter, name, value in self._pairs(args, named):
             self._check_class(parameter, name, value)
-            self._warn_of_text(parameter, value)
             if type(value) in _SCALARS and parameter.annotation is not parameter.empty:
                 self._check_scalar(parameter, name, value)
         only = sum(each.kind is each.POSITIONAL_ONLY for each in self._positional)
@@ -164,28 +161,13 @@ class Parameters:
             advice = "pass the value itself, or annotate the parameter with str"
             log.warning("%s: the text for %s arrives as a %s: %s", self._name, name, type(converted).__name__, advice)
 
-    def _warn_of_text(self, parameter: Parameter, value: object) -> None:
-        """Warn of text that reads like a value of the default's type. Up to release 0.5.0, it arrived as that value."""
-        kind = type(parameter.default)
-        is_untyped = parameter.annotation is parameter.empty and kind in (bool, int, float, list, dict)
-        if not (is_untyped and isinstance(value, str)) or parameter.name in self._warned_of_text:
-            return
-        with suppress(TypeError):
-            from_json(value, kind, "")
-            self._warned_of_text.add(name := parameter.name)
-            what = f"{name} gets text, although its default is a{'n' * (kind is int)} {kind.__name__}"
-            why = ", and any text but an empty one is true" * (kind is bool)
-            log.warning(
-                "%s: %s%s; pass the value itself, or write `%s: %s`", self._name, what, why, name, kind.__name__
-            )
-
     def check_classes(self, params: Mapping[str, object]) -> None:
         """Raise TypeError if a model among the params of the job would arrive as its base class."""
         for parameter, name, value in self._pairs((), params):
             self._check_class(parameter, name, value)
 
     def _check_class(self, parameter: Parameter, name: str, value: object) -> None:
-        """Raise TypeError if a model would arrive as its base class. Warn of a dataclass, as 0.4.0 accepted it."""
+        """Raise TypeError if a model would arrive as its base class. Only warn of a dataclass."""
         if isinstance(value, _SCALARS) or parameter.annotation is parameter.empty:
             return
         for own, base in lost_subclasses(value, self._evaluated(parameter.annotation)):
@@ -344,7 +326,6 @@ class Parameters:
 
     def _element(self, parameter: Parameter, name: str, value: object) -> object:
         """Convert the element of a part like the argument of a call. A number also fits a parameter for text."""
-        self._warn_of_text(parameter, value)
         try:
             return self._argument(parameter, name, value, is_call=True)
         except ArgumentError:

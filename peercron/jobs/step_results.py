@@ -57,7 +57,7 @@ _DROPPED: Final[Any] = DroppedResult()
 class StepResults(dict[str, Any]):
     """The results by step. A read whose answer would be wrong for a dropped result raises ResultDropped.
 
-    A value that is no dict is found only by its name: a step of release 0.6.0 that goes through all results gets dicts.
+    A value that is no dict is found only by its name, so a step that goes through all results gets dicts.
     """
 
     gaps = Gaps({})
@@ -78,7 +78,7 @@ class StepResults(dict[str, Any]):
 
     def get(self, name: str, default: Any = None, /) -> Any:
         is_other = name in self.others or name in self.gaps.values
-        if is_other and isinstance(default, dict):  # a step of release 0.6.0 goes on to read the keys of a dict
+        if is_other and isinstance(default, dict):  # the step goes on to read the keys of a dict
             log.warning('%s has returned no dict, so `get` gives its default: read it as ctx.results["%s"]', name, name)
             return default
         return self[name] if name in self else default  # noqa: SIM401 - this is `get`

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def repeats_text(repeated: RepeatedRuns | None) -> str:
-    """Return the sentence, or "" if no run was repeated, or the node is too old to count them.
+    """Return the sentence, or "" if no run was repeated.
 
     >>> repeats_text({"certain": 58, "possible": 2})
     '58 runs began more than once, and 2 more may have.'

@@ -3,8 +3,8 @@
     python -m tests.e2e.calls_under_upgrades --calls 10000 --faults 40 --seed 1
 
 Two callers of each release share the calls. The upgrade comes in the middle third of the faults; after it, a process
-of that release serves beside the new one now and then. The exit status is 0 if each acknowledged call has run and has given
-its result, no call was put twice, and no refused call has run.
+of that release serves beside the new one now and then. The exit status is 0 if each acknowledged call has run and has
+given its result, no call was put twice, and no refused call has run.
 """
 
 from __future__ import annotations

@@ -191,16 +191,7 @@ def test_text_that_arrives_as_a_dict_gets_a_warning(caplog):
     assert "the text for a arrives as a dict" in caplog.text
 
 
-@pytest.mark.parametrize(
-    ("signature", "text", "warnings"),
-    [
-        *(("dry=True", "false", 1), ("x=0", "5", 1), ("x=[]", "[1]", 1)),
-        *(("x=0", "all", 0), ("x=''", "false", 0), ("x=None", "5", 0), ("x: object = 0", "5", 0)),
-    ],
-)
-def test_text_that_a_default_once_converted_stays_text_with_one_warning(caplog, signature, text, warnings):
+@pytest.mark.parametrize(("signature", "text"), [("dry=True", "false"), ("x=0", "5"), ("x=[]", "[1]")])
+def test_text_stays_text_whatever_the_type_of_the_default_is(signature, text):
     with LocalCluster(job := job_of(signature)):
-        calls = [job.enqueue_sync(text) for _ in range(2)]
-        assert caplog.text.count("gets text, although its default is a") == warnings
-        assert all(repr(text) in call.result_sync() for call in calls)
-    assert len(caplog.records) == warnings
+        assert repr(text) in job.enqueue_sync(text).result_sync()

@@ -136,7 +136,7 @@ async def test_a_function_does_not_run_without_the_arguments_of_a_long_item() ->
 async def test_a_job_can_be_called_like_its_function() -> None:
     assert (await report(date(2026, 12, 24), 2))["copies"] == 2
     assert greet() == {"text": "hello world"}
-    assert isinstance(anything(), Job), "a call without arguments returns an instance, as in 0.2.0"
+    assert isinstance(anything(), Job), "a call without arguments returns an instance"
     assert issubclass(report, Job)
     assert class_loader.job_table(report)["timezone"] == "Europe/Berlin"
 

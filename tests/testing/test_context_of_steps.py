@@ -1,4 +1,4 @@
-"""The sole parameter of a step gets the context, as in release 0.5.0, although a param has its name."""
+"""The sole parameter of a step gets the context, although a param has its name."""
 
 from types import SimpleNamespace
 
@@ -38,7 +38,7 @@ def test_no_param_replaces_a_context_that_the_function_reads(given, text):
 
 
 @pytest.mark.parametrize(("name", "given"), [("db", {}), ("run", {"run": 7})])
-def test_a_step_that_takes_the_text_gets_it_as_in_release_0_6(name, given):
+def test_a_step_that_takes_the_text_gets_it(name, given):
     load = job_of(f"load({name})", f"{name}.zfill(2)", after=["export"])
     assert got(job_of(f"export({name}=7)"), load, **given) == "07"
 

@@ -250,10 +250,9 @@ def test_a_join_cannot_read_a_result_that_was_dropped_in_a_flow_before_it():
         assert cluster.runs("join")[-1].reason.startswith("ResultDropped: the result of first was dropped")
 
 
-def test_an_element_that_looks_like_the_default_gets_a_warning(caplog):
+def test_an_element_that_looks_like_the_default_stays_text():
     with LocalCluster(split_into(["false"]), job(name="part", **each("dry"))(lambda dry=True: dry)) as cluster:
         assert cluster.flow("split").steps["part"].result == {"parts": ["false"]}
-    assert "dry gets text, although its default is a bool" in caplog.text
 
 
 @pytest.mark.parametrize(("level", "got"), [(6, None), (7, 5)])

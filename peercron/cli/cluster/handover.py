@@ -24,7 +24,7 @@ UNANSWERED_POLLS_MAX: Final = 6
 
 
 def ask(options: Options, member: str) -> Handover | None:
-    """Hasten the handover, and return its state. None: there is no such member, or the asked node is too old."""
+    """Hasten the handover, and return its state. None: there is no such member."""
     from peercron.formats.api import members as api
     from peercron.formats.api.endpoint import NoQuery
 

@@ -19,7 +19,7 @@ from peercron.system.net.host_addresses import cannot_listen, is_missing_address
 from peercron.system.net.tls.certificates import NodeCertificates
 
 #: While the server loads, a client gets an interim response this often, at most INTERIMS_MAX times. The timeout of the
-#: command line, also of earlier releases, begins anew with each. So a starved host delays the answer, but gives it.
+#: command line begins anew with each. So a starved host delays the answer, but gives it.
 INTERIM_S: Final = 1.0
 INTERIMS_MAX: Final = 300
 INTERIM: Final = b"HTTP/1.1 100 Continue\r\n\r\n"

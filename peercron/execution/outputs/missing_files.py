@@ -8,13 +8,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from peercron.execution.attempt_records import read_record
-from peercron.execution.guardian.folders import guardian_folders
 from peercron.execution.outputs.segments import TIMES_SUFFIX, segment_path
 from peercron.execution.outputs.writer_status import written_segments
 
 UNWRITTEN: Final = "the host could not write the output"
-OLDER_RELEASE: Final = "it is unknown whether the live output is whole, because an older release handles it"
 _DELETED: Final = "a file of the live output was deleted or emptied"
 
 
@@ -25,10 +22,6 @@ def why_incomplete(path: Path) -> str:
             return UNWRITTEN
         if segments:
             return "" if _has_data(str(path)) and _has_data(segment_path(str(path), segments - 1)) else _DELETED
-        for folder in guardian_folders(path.parent.parent):
-            record = read_record(folder / "attempts" / f"{path.stem}.json")
-            if record is not None and not record.has_writer_status:
-                return OLDER_RELEASE
     except OSError as error:
         return f"it is unknown whether the live output is whole: {error.strerror or error}"
     # The writer has not begun, or has just ended.

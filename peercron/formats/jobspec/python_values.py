@@ -47,7 +47,7 @@ def is_plain_integer(value: object) -> bool:
 
 
 def is_seconds(value: object) -> bool:
-    """Release 0.5.0 ignored each number. So one that is no allowed duration must not get its job refused."""
+    """A number that is no allowed duration is an ordinary attribute, and does not get its job refused."""
     try:
         return type(value) in (int, float) and parse_duration_ms(f"{value}s") <= TIMEOUT_MS_MAX
     except ValueError:

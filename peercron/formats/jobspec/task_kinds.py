@@ -380,7 +380,7 @@ def _render_http(task: HttpTask) -> dict[str, Any]:
     content = {"body": task.expect_body} if task.expect_body else {}
     content |= {"json": _rendered_json(task.expect_json)} if task.expect_json else {}
     if content:
-        # Write `status` even if it is empty, because programs written for release 0.2.0 expect this key.
+        # Write `status` even if it is empty, because programs expect this key.
         table["expect"] = {"status": statuses, **content}
     elif statuses:
         table["expect"] = statuses

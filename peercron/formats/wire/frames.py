@@ -85,10 +85,9 @@ class Claim:
     member: str
     cluster: str
     incarnation: str
-    #: HOST:PORT at which other members reach the peer, as the peer states it. Empty: the peer runs release 0.2.0, which
-    #: does not send an address.
+    #: HOST:PORT at which other members reach the peer, as the peer states it. Empty: it states none.
     address: str = ""
-    #: The number of the peer's newest session. 0: the peer runs release 0.2.0, or has no session yet.
+    #: The number of the peer's newest session. 0: the peer has no session yet.
     session: int = 0
 
 

@@ -303,7 +303,5 @@ def answer_of(message: Mapping[str, Any]) -> Answer:
             "has_leader": bool(has_leader), "recoveries": int(recoveries), "last": (int(term), int(index)),
         }:  # fmt: skip
             return Member(tuple(map(str, founders)), had_leader, has_leader, recoveries, (term, index))
-        case {"type": "member", "founders": tuple(founders), "had_leader": bool(had_leader)}:  # release 0.3.0
-            return Member(tuple(map(str, founders)), had_leader)
-        case _:  # a node of an older release does not know the question, but belongs to a cluster
+        case _:  # an unknown answer must never let this node found a second cluster
             return Member((), had_leader=True)

@@ -129,14 +129,6 @@ async def test_a_live_run_whose_file_was_deleted_is_named(members):
     output.finish()
 
 
-async def test_an_older_guardian_cannot_vouch_for_a_live_output(members):
-    path = await live_output(members)
-    (records := members.folder / "n1" / "attempts").mkdir()
-    record = '{"mark": "", "boot": "", "shepherd": [0, 0], "command": [0, 0], "grace_s": 1}'
-    (records / f"{path.stem}.json").write_text(record)
-    assert "unknown" in await gaps(members)
-
-
 async def test_a_member_that_is_cut_off_may_have_run_its_slices(members):
     await members["n1"].put_job("sliced", mode="slice", slice="1m", nodes=["n1", "n2"])
     await members.do(ExpireSession("id-n3", 1))

@@ -22,7 +22,8 @@ pytestmark = pytest.mark.usefixtures("idle_time")
 
 @asynccontextmanager
 async def member_without_tls(secret=SECRET):
-    member = Member({"type": "member", "founders": ("a:1", "b:1"), "had_leader": True})
+    led = {"had_leader": True, "has_leader": True, "recoveries": 0, "last": (1, 1)}
+    member = Member({"type": "member", "founders": ("a:1", "b:1"), **led})
     member.transport.credentials = replace(member.transport.credentials, key=secret_key(secret.encode()))
     await member.start()
     try:

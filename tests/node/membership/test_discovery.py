@@ -81,7 +81,8 @@ async def agree_on_founders(folder: Path, seen: dict[str, list[str]]) -> None:
 
 
 async def test_a_late_node_joins_the_cluster(tmp_path: Path) -> None:
-    member = Member({"type": "member", "founders": ("a:1", "b:1"), "had_leader": True})
+    led = {"had_leader": True, "has_leader": True, "recoveries": 0, "last": (1, 1)}
+    member = Member({"type": "member", "founders": ("a:1", "b:1"), **led})
     await member.start()
     try:
         found = await find(settings_of(tmp_path, f"127.0.0.1:{free_port()}", expect=1), member.address)
