@@ -9,7 +9,7 @@ from typing import Any
 from peercron.errors import ConfigError, Problem
 from peercron.version import __version__
 
-#: A node's message begins like this for a key that it does not know.
+#: A node's message begins like this for a key that it does not know. Nodes of release 0.7.0 send no code with it.
 _UNKNOWN = ("unknown key", "unknown field")
 TOO_NEW = f"not known to the node, which runs an older release than {__version__}; upgrade the cluster"
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 VERDICTS: Final = {"attention": "needs attention", "no_leader": "no leader", "not_planning": "plans no slots"}
 #: A narrow terminal may cut the words of a problem to this width.
 WORDS_WIDTH_MIN: Final = 30
-#: The notes with which a node ends the reason of a problem.
+#: The notes with which a node ends the reason of a problem. Nodes of release 0.7.0 have no field for them.
 _NOTES: Final = re.compile(
     r"(; a later slot succeeded|; a later success does not make up for it)?(; runs again now)?\Z"
 )

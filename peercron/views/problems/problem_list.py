@@ -130,7 +130,7 @@ def list_problems(state: ClusterState, past: Past, now_ms: int, ahead_ms: int = 
 
 def problem_of_planning(cluster: str, stop: PlanningStop, now_ms: int) -> ListedProblem:
     """Return the problem without the advice of its reason, which the status and the doctor give."""
-    reason = stop.reason.rpartition("; ")[0] or stop.reason
+    reason = stop.reason.rpartition("; ")[0] or stop.reason  # a leader of release 0.7.0 sends both in one text
     return ListedProblem(ProblemKind.NOT_PLANNING.value, cluster, now_ms - stop.lasts_ms, now_ms, reason)
 
 
