@@ -120,12 +120,6 @@ def test_an_all_clear_that_has_waited_is_none_if_the_job_fails_again() -> None:
     assert told(state, over).title.endswith("alert about a failure closed: its cause is gone; still open: failed")
 
 
-def test_below_level_4_an_expectation_that_is_met_again_is_no_all_clear() -> None:
-    state, _ = running()
-    state.level = 3
-    assert "well" not in told(state, notice("recovered", "no_success")).text
-
-
 def test_a_problem_that_came_and_went_often_is_described_once() -> None:
     state, _ = running()
     found = told(state, *[notice(what, "failed") for _ in range(50) for what in ("opened", "recovered")])

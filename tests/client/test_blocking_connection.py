@@ -192,19 +192,12 @@ def test_a_write_is_not_sent_to_a_node_that_hangs(stub: Stub, idle_time: ManualC
 
 
 @pytest.mark.parametrize(
-    ("level", "method", "path"),
-    [
-        (1, "POST", "/v1/x"),
-        (2, "DELETE", "/v1/members/n1"),
-        (2, "POST", "/v1/leader:transfer"),
-        (2, "POST", "/v1/channels/ops:test"),
-    ],
+    ("method", "path"),
+    [("DELETE", "/v1/members/n1"), ("POST", "/v1/leader:transfer"), ("POST", "/v1/channels/ops:test")],
 )
-def test_a_write_that_the_cluster_would_not_recognize_is_sent_once(
-    stub: Stub, level: int, method: str, path: str
-) -> None:
+def test_a_write_that_the_cluster_would_not_recognize_is_sent_once(stub: Stub, method: str, path: str) -> None:
     seen: list[Any] = []
-    addresses = stub(with_status(hang_up, level), seen), stub(with_status(respond(200, {}), level), seen)
+    addresses = stub(with_status(hang_up, 7), seen), stub(with_status(respond(200, {}), 7), seen)
     with pytest.raises(
         OutcomeUnknown,
         match="may have been carried out; the client asked no other node, so that the request is not carried out twice",

@@ -20,7 +20,8 @@ START_S = 1_000.0
 #: The answer of a node in a cluster that recognizes repeated writes.
 OK = Answer(200, {"peercron-level": "2", "peercron-index": "7"}, b"{}")
 #: The answer of a node in a cluster that does not recognize repeated writes.
-OLD = Answer(200, {"peercron-level": "1", "peercron-index": "7"}, b"{}")
+#: The answer of a proxy that drops the headers of the node.
+BARE = Answer(200, {}, b"{}")
 
 
 class Nodes(Connection):
@@ -83,8 +84,8 @@ def test_a_write_is_repeated_with_its_key_and_the_index_from_before() -> None:
     ("status", "again", "attempts", "outcome"),
     [
         (OK, False, [(A, "GET"), (A, "PUT"), (B, "PUT")], Answer),
-        (OLD, False, [(A, "GET"), (A, "PUT")], OutcomeUnknown),
-        (OLD, True, [(A, "PUT"), (B, "PUT")], Answer),
+        (BARE, False, [(A, "GET"), (A, "PUT")], OutcomeUnknown),
+        (BARE, True, [(A, "PUT"), (B, "PUT")], Answer),
     ],
 )
 def test_a_write_without_an_answer_is_repeated_only_if_that_is_harmless(

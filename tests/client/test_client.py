@@ -340,17 +340,6 @@ async def test_the_only_known_node_is_asked_whether_a_retry_is_safe(
         assert await client.state.incr("n") == 1
 
 
-async def test_a_write_is_not_retried_in_a_cluster_without_idempotency_keys(start_site: StartSite) -> None:
-    first, second = await start_site(), await start_site("n2")
-    first.node.state.level = 1
-    first.node.fails = OutcomeUnknown()
-    async with Client([first.url, second.url]) as client:
-        with pytest.raises(OutcomeUnknown):
-            await client.state.put("k", 1)
-        assert second.node.state.keys == {}
-        assert await client.state.put("k", 2), "the next write goes to the other node"
-
-
 async def test_nodes_without_a_leader_are_skipped_and_reported_last(start_site: StartSite) -> None:
     first, second = await start_site(), await start_site("n2")
     first.node.fails = NoLeader()

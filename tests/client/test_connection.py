@@ -30,7 +30,6 @@ pytestmark = pytest.mark.usefixtures("idle_time")
         (0, "GET", 3),
         (2, "GET", 3),
         (0, "PUT", 1),  # 0: no node has reported a level yet
-        (1, "PUT", 1),  # a repeated write could take effect twice, so no second node gets it
         (2, "PUT", 2),
     ],
 )

@@ -98,10 +98,10 @@ def test_nodes_without_a_leader_are_asked_until_the_time_is_up() -> None:
 
 @pytest.mark.parametrize("error", [NoLeader("why"), OutcomeUnknown("why")])
 def test_the_next_request_begins_after_a_node_that_has_failed(error: PeercronError) -> None:
-    connection = Connection([A, B, C], 1, {A: (5.0, error), B: (0.0, OK), C: (0.0, OK)})
+    connection = Connection([A, B, C], 7, {A: (5.0, error), B: (0.0, OK), C: (0.0, OK)})
     for _ in range(2):
         connection.ask("PUT")
-    assert [address for _, address, *_ in connection.attempts] == [A, B]
+    assert [address for _, address, *_ in connection.attempts] == [A, B, B]
 
 
 def test_a_request_may_wait_longer_at_its_node() -> None:
@@ -133,12 +133,6 @@ def test_an_unknown_outcome_stays_unknown() -> None:
         {A: (0.0, Unreachable("a"))} if connection.attempts[1:] else {}
     )
     assert isinstance(connection.ask("PUT"), OutcomeUnknown)
-
-
-def test_a_write_is_not_repeated_in_a_cluster_that_ignores_keys() -> None:
-    connection = Connection([A, B], 1, {A: (0.0, OutcomeUnknown("a")), B: (0.0, OK)})
-    assert isinstance(connection.ask("PUT"), OutcomeUnknown)
-    assert connection.places() == [(0.0, A, 6.0)]
 
 
 def test_the_first_write_goes_to_a_node_that_has_just_answered() -> None:

@@ -13,7 +13,6 @@ from peercron.errors import OutcomeUnknown
     [
         ("2", "7", "7"),
         (str(3), "0", "1"),
-        (str(1), "7", None),
         ("", "7", None),
         ("2", "", None),
     ],

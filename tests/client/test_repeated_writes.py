@@ -93,14 +93,6 @@ def test_a_repeated_write_has_its_key_and_the_index_from_before_the_first_try(cl
     assert later == [first | {"Idempotency-Since": "7"}] * 2
 
 
-@each_sender
-def test_a_write_is_sent_once_if_the_cluster_honours_keys_only_after_it(cluster, send):
-    cluster.level = 1
-    with pytest.raises(OutcomeUnknown):
-        send()
-    assert len(cluster.tries) == 1
-
-
 @each_connection
 @pytest.mark.parametrize(
     "route", ["DELETE /v1/members/n1", "POST /v1/leader:transfer", "POST /v1/channels/ops:test", "PUT /v1/snapshot"]

@@ -262,3 +262,18 @@ async def test_a_proposal_that_later_ones_have_overtaken_is_repeated() -> None:
     desk.proposer.decided(3, 2, Done(2))
     desk.proposer.check(1.1 * RESEND_S)
     assert desk.sent == [1, 2, 3, 1]
+
+
+async def test_an_early_proposal_waits_for_the_release_and_one_of_a_leader_is_dropped() -> None:
+    sent: list[tuple[int, bytes]] = []
+    proposer = Proposer("m", sent.extend, sent.extend, is_early=lambda _: True)
+    proposer.propose(COMMAND, 5.0)
+    own = proposer.propose(COMMAND, 5.0, here=True)
+    proposer.send(0.0)
+    proposer.resend(0.0)
+    assert (sent, proposer.release(), proposer.release()) == ([], True, False)
+    proposer.send(1.0)
+    assert [seq for seq, _ in sent] == [1]
+    proposer.decided(0, 1, Done(1))
+    proposer.check(5.0)
+    assert isinstance(own.exception(), NoLeader)

@@ -80,7 +80,6 @@ COMPATIBILITY: dict[str, set[str]] = {
         "level != before",
         "state.level > feature_level.LEVEL",
     },
-    "node/workers/server.py": {"row.info.level > before", "state.level != self._level"},
     "views/doctor/members.py": {"state.level < LEVEL"},
     "views/doctor/workers.py": {"worker.info.level < state.level"},
 }

@@ -83,15 +83,13 @@ def test_the_new_cluster_has_one_leader_and_all_entries_of_its_log(survivor: Pat
     assert machine.state.keys["default"]["paid"].value == b"yes"
 
 
-@pytest.mark.parametrize(("level", "at_ms"), [(5, 1_000), (6, 9_000)])
-def test_the_lost_members_leave_at_the_time_of_the_recovery(survivor: Path, level: int, at_ms: int) -> None:
+def test_the_lost_members_leave_at_the_time_of_the_recovery(survivor: Path) -> None:
     found = SurvivingMember(survivor)
-    found._machine.state.level = level
     found.force_new_cluster(now_ms=9_000)
     found.close()
     events = restarted(survivor)[1].state.event_log
     assert events is not None
-    assert [event.at_ms for event in events.last(9) if event.what in ("recovered", "left")] == [at_ms] * 3
+    assert [event.at_ms for event in events.last(9) if event.what in ("recovered", "left")] == [9_000] * 3
 
 
 def test_the_histories_may_differ_from_the_first_entry_that_may_be_uncommitted(survivor: Path) -> None:

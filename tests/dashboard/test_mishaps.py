@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from peercron.core import rules
 from tests.dashboard.browser import browser
 from tests.dashboard.steps import DIALOG, IN_A_BROWSER, confirm, go, open_on, value_of
 from tests.e2e.processes import cluster_in, wait_for
@@ -152,31 +151,25 @@ async def test_a_write_whose_response_was_lost_stays_unknown_if_the_retry_is_tur
     assert int(await page.look("window.since")) >= job(cluster, "lost")["revision"]
 
 
-@pytest.mark.parametrize("honours_keys", [False, True])
-async def test_a_write_whose_response_was_lost_is_repeated_only_if_keys_count(cluster, page, honours_keys):
-    level = 2 if honours_keys else 1
-    assert (level in rules.IDEMPOTENCY_KEYS) == honours_keys
-    name = f"level-{level}"
+async def test_a_write_whose_response_was_lost_is_repeated_and_carried_out_once(cluster, page):
+    name = "repeated"
     add(cluster, name, overlap="allow")
-    as_at_level = f"""window.meddle = async (path, options, pass) => {{
-      if (!{json.dumps(honours_keys)}) delete options.headers["Idempotency-Key"];
+    loses_first = """window.meddle = async (path, options, pass) => {
       const real = await pass();
-      if (path.endsWith(":run") && !window.isSent) {{
+      if (path.endsWith(":run") && !window.isSent) {
         window.isSent = true;
         throw new TypeError("lost");
-      }}
-      const response = new Response(real.status === 304 ? null : real.body, real);
-      response.headers.set("Peercron-Level", "{level}");
-      return response;
-    }}"""
-    await page.tell("Page.addScriptToEvaluateOnNewDocument", source=MEDDLING + as_at_level)
+      }
+      return real;
+    }"""
+    await page.tell("Page.addScriptToEvaluateOnNewDocument", source=MEDDLING + loses_first)
     await page.reload()
     await go(page, f"#/job/{name}", name)
     await page.click(".head button", "Run now")
     await page.click(f"{DIALOG} button", "Run now")
     await page.wait(f"document.querySelector({DIALOG!r})?.innerText.includes('The outcome is unknown') ?? true")
     assert len(cluster.runs(name)) == 1
-    assert ("The outcome is unknown" not in await page.text()) == honours_keys
+    assert "The outcome is unknown" not in await page.text()
 
 
 @pytest.mark.parametrize("body", ["'<html>Sign in</html>'", "new ReadableStream()"], ids=["html", "stalled"])

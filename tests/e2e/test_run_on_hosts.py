@@ -14,7 +14,6 @@ import pytest
 from click.testing import CliRunner
 
 from peercron.cli.jobs import host_output
-from peercron.cli.options import Options
 from peercron.cli.root import cli
 from peercron.errors import Unreachable
 from tests.e2e.processes import wait_for
@@ -158,13 +157,6 @@ def test_the_failed_hosts_can_be_retried_and_are_no_problem_of_the_cluster(fleet
     again = peercron(fleet, *(words := f"run retry {run_id} --failed --follow").split())
     assert (again.exit_code, again.stdout) == (0, "w2\n"), again.stderr
     assert result.stderr.endswith(f"peercron {words}\n")
-
-
-def test_the_job_does_not_stay_at_level_5(fleet, monkeypatch):
-    get = Options.get
-    monkeypatch.setattr(Options, "get", lambda *given, **params: get(*given, **params) | {"level": 5})
-    assert "retry" not in peercron(fleet, "exec", "false").stderr
-    assert fleet.request("GET", "/v1/jobs")["jobs"] == []
 
 
 def test_it_needs_the_scope_jobs(fleet):

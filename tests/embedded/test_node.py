@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
 import subprocess
 import sys
 from datetime import timedelta
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
 
 import peercron
-from peercron.client import own_cluster
 from peercron.embedded.in_process_jobs import ApplicationJobs
 from peercron.embedded.peers import DEFAULT, HTTP_OFFSET, Peers, read_peers
 from peercron.errors import ConfigError
 from peercron.system.net.address import beside
 from tests.client.refused_addresses import REFUSING
-from tests.polling import until
 
 
 @peercron.job
@@ -145,31 +141,6 @@ print([name for name in heavy if name in sys.modules])
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False, timeout=60)
     assert done.stdout == "[]\n", done.stderr
-
-
-@pytest.mark.parametrize(("level", "level_of_b", "is_ready"), [(1, None, False), (1, 1, True), (4, None, True)])
-async def test_ready_waits_for_the_founders_of_a_new_cluster_and_then_names_the_missing_ones(
-    level: int, level_of_b: int | None, is_ready: bool, monkeypatch: pytest.MonkeyPatch, caplog
-) -> None:
-    """Until then the cluster refuses calls. A member that joins later, or an invited one, delays nothing."""
-    members = [{"name": "a", "level": 4}, {"name": "b", "level": level_of_b}, {"name": "c", "state": "invited"}]
-    answer = SimpleNamespace(json={"leader": "a", "level": level, "members": members})
-    monkeypatch.setattr(own_cluster, "connect", lambda *_: SimpleNamespace(request=lambda *_, **__: answer))
-    node = peercron.Node(beside(REFUSING, -HTTP_OFFSET), enabled=False)
-    await node.ready(0.01)
-    warning = "the new cluster takes no calls yet: start the founders that have not joined: b"
-    assert caplog.messages == ([] if is_ready else [warning])
-    if not is_ready:
-        waiting = asyncio.create_task(node.ready())
-        asked = []
-        monkeypatch.setattr(
-            own_cluster, "connect", lambda *_: asked.append(1) or SimpleNamespace(request=lambda *_, **__: answer)
-        )
-        await until(lambda: len(asked) > 1)
-        assert not waiting.done()
-        answer.json["level"] = 4
-        await waiting
-        assert caplog.messages == [warning]
 
 
 @pytest.mark.parametrize("timeout", [30, "soon", "25h", timedelta(seconds=-1), None])

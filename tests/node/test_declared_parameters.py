@@ -30,12 +30,10 @@ def state():
     return state
 
 
-@pytest.mark.parametrize(("level", "expected"), [(6, ()), (7, ("customer",))])
-def test_an_import_declares_parameters_from_level_7_on(level, expected):
+def test_an_import_declares_parameters():
     state = cluster("n1")
-    state.level = level
     done(state, command_for(state, ["customer"]))
-    assert (job(state, "clean").parameters, command_for(state, ["customer"])) == (expected, None)
+    assert (job(state, "clean").parameters, command_for(state, ["customer"])) == (("customer",), None)
 
 
 @pytest.mark.parametrize("names", [("client",), ()])

@@ -6,16 +6,15 @@ import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from peercron.clock import ManualClock
-from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.feature_level import LEVEL
-from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.errors import NoLeader
 from peercron.errors import Refused as RefusedError
@@ -25,8 +24,7 @@ from peercron.node.change_waiters import StateWaiters
 from peercron.node.jobs_from_modules import ModuleResult
 from peercron.system.telemetry.counters import Gauges, LogRoom
 
-#: Written out instead of imported, so that these tests fail if the code changes a value.
-AUDIT_LEVEL = 3
+#: Written out instead of imported, so that these tests fail if the code changes the value.
 BEHIND_MAX = 1_000
 
 
@@ -45,36 +43,14 @@ async def test_a_command_is_repeated_only_if_its_session_was_replaced() -> None:
         membership=SimpleNamespace(own=SimpleNamespace(expelled="")),
         leadership=SimpleNamespace(leader="a"),
         sessions=SimpleNamespace(is_open=True),
-        machine=SimpleNamespace(state=ClusterState()),
+        machine=SimpleNamespace(state=ClusterState(level=LEVEL)),
+        late_founders=AsyncMock(),
         proposals=SimpleNamespace(submit=submit),
     )
     assert await NodeApi(node).propose(PutKey("default", "k", b""), 5.0) == Done(8)
     with pytest.raises(RefusedError):
         await NodeApi(node).propose(PutKey("default", "k", b""), 5.0)
     assert answers == []
-
-
-async def test_a_command_has_only_the_fields_that_all_members_know() -> None:
-    sent: list[dict[str, object]] = []
-
-    async def submit(*_: object, **fields: object) -> Verdict:
-        sent.append(fields)
-        return Done(1)
-
-    once = Once("key", b"digest")
-    for level in range(1, LEVEL + 1):
-        node: Any = SimpleNamespace(
-            first_token=None,
-            clock=ManualClock(),
-            membership=SimpleNamespace(own=SimpleNamespace(expelled="")),
-            leadership=SimpleNamespace(leader="a"),
-            sessions=SimpleNamespace(is_open=True),
-            machine=SimpleNamespace(state=ClusterState(level=level)),
-            proposals=SimpleNamespace(submit=submit),
-        )
-        await NodeApi(node).propose(PutKey("default", "k", b""), 5.0, once, "ops")
-        known = {"once": once if level in rules.IDEMPOTENCY_KEYS else None, "by": "ops" if level >= AUDIT_LEVEL else ""}
-        assert sent.pop() == known, level
 
 
 async def test_an_expelled_node_refuses_requests_with_the_reason() -> None:
@@ -136,6 +112,7 @@ def test_a_node_is_ready_only_if_all_checks_succeed(changes: dict[str, Any], not
     node: Any = SimpleNamespace(
         driver=SimpleNamespace(halt_reason=is_.halt_reason, replica=SimpleNamespace(kernel=kernel, clocks=clocks)),
         sessions=SimpleNamespace(is_open=is_.is_open, refusal="", identity=SimpleNamespace(session=7)),
+        machine=SimpleNamespace(state=ClusterState(level=LEVEL)),
         slices=SimpleNamespace(clock_problem=is_.clock_problem),
         status=SimpleNamespace(planning_stop=lambda: None, name_of=lambda member: member),
     )
@@ -198,6 +175,7 @@ class Waiting:
             leadership=self,
             sessions=self,
             state_waiters=self,
+            late_founders=AsyncMock(),
             machine=SimpleNamespace(state=ClusterState(index=7)),
             proposals=self,
         )

@@ -15,11 +15,9 @@ def command_for(state, **keys):
 
 def test_an_upgrade_limits_the_parts_without_a_new_revision():
     state = cluster("n1")
-    state.level = 6
-    done(state, command_for(state))
+    done(state, replace(command_for(state), defaults_per_node=()))  # as release 0.6.0 has imported it
     before = job(state, "ship")
-    assert (before.default_per_node, command_for(state)) == (0, None)
-    state.level = 7
+    assert before.default_per_node == 0
     assert done(state, command_for(state)).value == 0
     after = job(state, "ship")
     assert (after.definition, after.revision, after.revision_number) == (before.definition, before.revision, 1)

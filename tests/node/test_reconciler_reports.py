@@ -16,7 +16,6 @@ from peercron.core.commands import Command
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Contend
-from peercron.core.feature_level import level_of
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_UNSTARTED_MAX
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.rates import Rate
@@ -33,9 +32,6 @@ from tests.manual_time_loop import run_in_manual_time
 from tests.polling import until_idle
 
 pytestmark = pytest.mark.usefixtures("idle_time")
-
-#: Written out instead of imported, so that these tests fail if the code changes a value.
-DETAILS_LEVEL = 3
 
 
 class Stage:
@@ -162,17 +158,6 @@ async def test_a_start_is_reported_until_the_cluster_knows_it(monkeypatch: pytes
     assert stage.reports == []
     stage.has_leader = True
     assert await settled(stage) == [AttemptStarted]
-
-
-async def test_with_an_older_member_the_start_is_reported_separately() -> None:
-    stage = Stage(1)
-    stage.state.level = DETAILS_LEVEL - 1
-    (key,) = stage.running
-    stage.start(key)
-    assert await settled(stage) == [AttemptStarted]
-    stage.finish(key)
-    assert await settled(stage) == [AttemptStarted, AttemptFinished]
-    assert level_of(stage.reports[-1]) < DETAILS_LEVEL
 
 
 async def test_starts_are_reported_sooner_while_the_node_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -493,23 +478,19 @@ async def test_an_attempt_waits_until_the_one_before_it_is_dead_on_this_node() -
     assert stage.launched == [second]
 
 
-@pytest.mark.parametrize("level", [6, 7])
-async def test_a_filled_disk_is_reported_from_level_7_on(level: int) -> None:
+async def test_a_filled_disk_is_reported() -> None:
     stage = Stage(1)
-    stage.state.level = level
     key, _ = stage.running.popitem()
     stage.reconciler.finished(AttemptResult(*key, AttemptState.FAILED, 1, NOW, NOW, "", has_filled_disk=True))
     await asyncio.sleep(0)
-    assert stage.reports[0].has_filled_disk == (level == 7)
+    assert stage.reports[0].has_filled_disk
 
 
-@pytest.mark.parametrize(("level", "reported_ms"), [(6, 0), (7, 90_000)])
-async def test_the_retry_after_of_an_http_job_is_reported_from_level_7_on(level: int, reported_ms: int) -> None:
+async def test_the_retry_after_of_an_http_job_is_reported() -> None:
     stage = Stage(1, task=HttpTask("GET", "http://shop/"))
-    stage.state.level = level
     key, _ = stage.running.popitem()
     stage.reconciler.finished(
         AttemptResult(*key, AttemptState.FAILED, None, NOW, NOW, "HTTP 429", retry_after_ms=90_000)
     )
     assert await settled(stage) == [AttemptFinished]
-    assert stage.reports[0].retry_after_ms == reported_ms
+    assert stage.reports[0].retry_after_ms == 90_000

@@ -186,12 +186,3 @@ def test_faults_and_mistakes_raise_no_false_alarm(judged, work, seed, seconds):
     assert run(plan_of(seed, EVERYTHING.replace("j", ""), seconds, work=work)).findings == []
     assert any(len(answers) > 1 for answers in judged)
     assert all(each == answers[0] for answers in judged for each in answers)
-
-
-def test_members_compare_nothing_at_level_5(judged):
-    quiet = QuietCluster()
-    for host in quiet.cluster.up:
-        host.api.state.level = 5
-    judged.clear()
-    quiet.run(ROUND_S)
-    assert judged == []

@@ -183,15 +183,6 @@ def test_a_removed_resource_is_named_while_it_is_in_use(shell: Shell, table: str
     follow(shell, notes)
 
 
-def test_at_level_6_the_notes_come_without_links(shell: Shell) -> None:
-    shell.node.state.level = 6
-    apply(shell, file(OPS, "backup", "tidy"))
-    assert "stay: tidy;" in apply(shell, file(DB, "backup"))
-    assert "it stays with the owner db.git" in apply(shell, file(OPS, "backup", "tidy"), "--prune")
-    apply(shell, file(OPS, "tidy"), "--prune")
-    assert owners(shell) == {"backup": DB, "tidy": OPS}
-
-
 @pytest.mark.parametrize("in_parts", [False, True])
 @pytest.mark.parametrize(
     ("of_ops", "of_db"), [(["tidy"], ["vacuum"]), (["tidy"], []), ([], ["vacuum"])], ids=["both", "ops", "db"]
@@ -333,9 +324,8 @@ def test_no_prune_is_offered_for_a_team_that_the_file_lacks(shell: Shell) -> Non
 
 
 def test_the_owner_of_a_schedule_that_level_6_has_stored_as_a_list_can_be_renamed(shell: Shell) -> None:
-    night = job("a").replace("0 1 ", "0 22-6 ")
-    for shell.node.state.level, owner in ((6, OPS), (7, "new")):
-        apply(shell, file(owner, night))
+    for owner, hours in (OPS, "22-23,0-6"), ("new", "22-6"):
+        apply(shell, file(owner, job("a").replace("0 1 ", f"0 {hours} ")))
     assert owners(shell) == {"a": "new"}
 
 

@@ -68,13 +68,6 @@ def test_a_script_keeps_the_name_of_its_file_also_in_an_export(shell: Shell, tmp
     shell.ok("plan", "-f", "-", "--detailed-exitcode", stdin=shell.ok("job", "export"))
 
 
-def test_a_cluster_at_level_5_takes_a_script_without_its_name(shell: Shell, tmp_path: Path) -> None:
-    shell.node.state.level = 5
-    shell.ok("apply", "-f", job_file(tmp_path))
-    assert "script_name" not in shell.json("job", "show", "a")
-    shell.ok("plan", "-f", job_file(tmp_path), "--detailed-exitcode")
-
-
 @pytest.mark.parametrize(
     ("script", "note"),
     [('#!/bin/sh\n. "$(dirname "$0")/lib.sh"\n', "line 2 looks for files beside"), ("x = 1\n", "it has no #! line")],

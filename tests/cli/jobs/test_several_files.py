@@ -118,17 +118,6 @@ def test_a_swap_is_refused_with_its_lines(shell: Shell) -> None:
     assert "b.toml:5: job b: moved_from: default/a is still a job" in message
 
 
-def test_a_cluster_below_level_5_takes_several_files_but_no_moves(shell: Shell) -> None:
-    shell.node.state.level = 4
-    write("a.toml", X, job("a"))
-    write("b.toml", X, job("b"))
-    shell.ok("apply", "-f", ".", "--prune")
-    write("b.toml", X, job("c", 'moved_from = "b"\n'))
-    assert "0.5.0" in refusal(shell, "-f", ".")
-    write("b.toml", Y, job("b"))
-    assert "0.5.0" in refusal(shell, "-f", ".", "--prune")
-
-
 @pytest.mark.parametrize(
     ("keys", "message"),
     [

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from peercron.core.commands.older_levels import command_for_level
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
@@ -125,20 +124,6 @@ def test_the_pause_by_hand_of_an_export_outlasts_the_next_file(state: ClusterSta
     done(state, file(JOB, paused=PAUSED, statuses=BY_HAND))
     done(state, file(JOB))
     assert job(state).paused
-
-
-def test_level_5_gets_the_commands_without_the_checks_of_owners(state: ClusterState) -> None:
-    state.level = 5
-    part = JobsPart(0, (JOB,), statuses=BY_HAND, resources=pool(2, "shop").resources)
-    for command in (
-        pool(1, "crm", THEIRS, statuses=BY_HAND),
-        StageJobs("f", part),
-        AdoptJobs("f", 1, is_file=True),
-        PutJob(THEIRS, minds_owner=True),
-        PauseJob(JOB.key),
-    ):
-        done(state, command_for_level(command, 5))
-    assert (state.resource_owners, job(state).pause_source) == ({}, None)
 
 
 def test_the_adoption_of_a_pause_counts_as_no_change(state: ClusterState) -> None:

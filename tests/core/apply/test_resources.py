@@ -20,7 +20,7 @@ from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, Dec
 from peercron.core.model.task_kinds import CommandTask, Reference, SecretSource
 from peercron.core.model.triggers import AtTrigger, CronTrigger
 from peercron.core.queries.jobs.resources import all_resources
-from peercron.core.queries.jobs.statuses import has_effect, is_done, pause_of
+from peercron.core.queries.jobs.statuses import is_done, pause_of
 from peercron.core.row_copies import replace
 
 NOW_MS = 1_800_000_000_000
@@ -137,7 +137,6 @@ def test_a_status_changes_the_parts_of_a_pause_that_it_gives(
     assert pause_of(job(state)) is None
     apply(state, PauseJob("default/j", 5_000, "old", "ann"), NOW_MS)
     before = copy.copy(job(state))
-    assert has_effect(before, JobStatus(given), NOW_MS) == (expected is not None)
     apply(state, PutJob(ONCE, paused=True, status=JobStatus(given)), NOW_MS)
     assert job(state) == before if expected is None else pause_of(job(state)) == expected
 

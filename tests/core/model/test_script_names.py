@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from peercron.core.commands.older_levels import command_for_level
 
-from peercron.core.commands.jobs import PutJob
-from peercron.core.feature_level import level_of
 from peercron.core.model.jobs import Definition
 from peercron.core.model.script_names import name_of_copy
 from peercron.core.model.task_kinds import CommandTask
@@ -32,8 +29,3 @@ def test_each_job_gives_a_name_that_interpreters_take():
         "ä" * 127,
         "script",
     ]
-
-
-@pytest.mark.parametrize("level", [5, 6])
-def test_the_name_is_proposed_only_if_all_members_can_read_it(level):
-    assert level_of(command_for_level(PutJob(named("a.sh")), level)) == level

@@ -5,7 +5,6 @@ import pytest
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import Fire
 from peercron.core.commands.members import ExpireSession, SetProcesses
-from peercron.core.feature_level import level_of
 from peercron.core.model.policies import Misfire, MisfirePolicy, Overlap
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import EveryTrigger
@@ -97,20 +96,18 @@ def test_the_latest_slot_also_runs_with_several_members_queue_one_or_a_short_win
     assert fire.leaderless_through_ms >= fire.slots[-1], "the others are skipped, and raise no alert"
 
 
-@pytest.mark.parametrize("level", [4, 5])
-def test_a_reload_that_is_longer_than_the_window_costs_no_slot(level):
-    state = cluster_at(level, "a")
+def test_a_reload_that_is_longer_than_the_window_costs_no_slot():
+    state = cluster("a")
     put(state, task=TASK, trigger=EveryTrigger(60 * SECOND), misfire=Misfire(window_ms=1_000))
     planner = Planner(state)
     planner.follow_application(is_absent=True)
-    fires = fire_until(state, planner, 0, 0)
+    fire_until(state, planner, 0, 0)
     (cursor,) = state.cursors.values()
     second = (cursor.next_ms - NOW) // SECOND
-    fires += fire_until(state, planner, 1, second + 10)
+    fire_until(state, planner, 1, second + 10)
     planner.follow_application(is_absent=False)
-    fires += fire_until(state, planner, second + 11, second + 11)
+    fire_until(state, planner, second + 11, second + 11)
     assert live_slots(state) == [cursor.next_ms]
-    assert all(level_of(fire) <= level for fire in fires)
     (later,) = fire_until(state, planner, second + 70, second + 70)
     assert later.held_since_ms == 0, "the window applies to the next slot again"
 

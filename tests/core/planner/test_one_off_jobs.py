@@ -85,9 +85,3 @@ def test_a_retry_has_as_long_to_begin_as_the_first_run():
     done(state, RunJob(KEY, again=run_id), DUE)
     assert not deletions(Planner(state), DUE + START_MS_MAX - 1)
     assert deletions(Planner(state), DUE + START_MS_MAX)
-
-
-def test_at_level_5_a_failed_job_has_a_problem_and_does_not_stay():
-    state, _ = after_run(AttemptState.FAILED, level=5)
-    assert state.problems
-    assert deletions(Planner(state), DUE)

@@ -41,11 +41,10 @@ def test_a_run_on_300_workers_takes_five_commands_and_each_shard_has_its_own_tok
     assert violations(state) == []
 
 
-def test_level_4_gets_a_command_for_each_shard_and_refuses_one_for_several():
+def test_level_4_refuses_a_command_for_several_shards():
     state = with_run(10)
     state.level = 4
     assert apply(state, PlaceRun(next(iter(state.unplaced)), (2,)), NOW).code is Refusal.UNSUPPORTED
-    assert [command.more_shards for command in lead(state)] == [()] * 9
 
 
 @pytest.mark.parametrize("keys", [{}, {"shards": 30}, {"concurrency": Concurrency(per_job=5)}])

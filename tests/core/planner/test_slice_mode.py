@@ -90,16 +90,14 @@ def test_the_slots_of_a_removed_node_are_lost_because_nobody_knows_whether_they_
 
 
 @pytest.mark.parametrize(
-    ("pause", "resume", "level", "reason"),
+    ("pause", "resume", "reason"),
     [
-        (PauseJob("default/job"), ResumeJob("default/job"), 3, "the job was paused"),
-        (PauseCluster(), ResumeCluster(), 3, "the cluster was paused"),
-        (PauseCluster(), ResumeCluster(), 2, "the job was paused"),
+        (PauseJob("default/job"), ResumeJob("default/job"), "the job was paused"),
+        (PauseCluster(), ResumeCluster(), "the cluster was paused"),
     ],
 )
-def test_the_slots_in_a_pause_are_skipped(pause: Command, resume: Command, level: int, reason: str) -> None:
+def test_the_slots_in_a_pause_are_skipped(pause: Command, resume: Command, reason: str) -> None:
     state = cluster_with_seats("a")
-    state.level = level
     put(state, **(OF_X | {"trigger": EveryTrigger(SECOND)}))
     done(state, pause)
     paused, _ = missing_slots(state, job(state), NOW + 2 * SECOND, {})

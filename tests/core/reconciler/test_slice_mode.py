@@ -139,10 +139,8 @@ def test_slots_of_a_pause_are_skipped_even_after_it() -> None:
     assert decisions(resumed, BEGIN, BEGIN + SECOND) == [("skipped", "the job was paused"), "starts"]
 
 
-@pytest.mark.parametrize(("level", "reason"), [(2, "the job was paused"), (3, "the cluster was paused")])
-def test_a_pause_of_the_cluster_also_counts_for_slices(level: int, reason: str) -> None:
-    state = cluster("a")
-    state.level = level
+def test_a_pause_of_the_cluster_also_counts_for_slices() -> None:
+    state, reason = cluster("a"), "the cluster was paused"
     uid = put(state, trigger=EveryTrigger(SECOND), mode=Mode.SLICE, slice_ms=TEN).uid
     done(state, PauseCluster())
     paused = plan_of(state, uid)
@@ -152,7 +150,6 @@ def test_a_pause_of_the_cluster_also_counts_for_slices(level: int, reason: str) 
     resumed = plan_of(state, uid)
     assert resumed is not None
     assert decisions(resumed, BEGIN, BEGIN + SECOND) == [("skipped", reason), "starts"]
-    assert state.level == level
 
 
 def test_the_pause_of_the_job_is_named_if_the_cluster_is_paused_too() -> None:

@@ -18,6 +18,7 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.limits import BACKLOGS_MAX, FORMER_CALENDARS_KEPT
 from peercron.core.model.policies import Misfire, MisfirePolicy, Mode, Move, Overlap
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
+from peercron.core.planner.cursors import next_fire
 from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.reasons import code_of
 from peercron.core.schedule.calendars import schedule_of
@@ -404,7 +405,14 @@ def test_at_level_4_an_edit_gives_no_slot_a_second_turn(before, expression, afte
 
 
 @pytest.mark.parametrize("edited_at_level_4", [True, False])
-def test_a_slot_that_ran_early_at_level_4_does_not_run_again(edited_at_level_4):
+def test_a_slot_that_ran_early_at_level_4_does_not_run_again(edited_at_level_4, monkeypatch):
+    def as_release_0_4(job, cursor, *, calendars, **times):
+        fire = next_fire(job, cursor, calendars=calendars, **times)
+        if cluster.state.level > 4 or not fire.included_slots:
+            return fire
+        return replace(fire, last_origin_ms=origins_of(job, calendars, fire.included_slots[-1])[-1])
+
+    monkeypatch.setattr("peercron.core.planner.planner.next_fire", as_release_0_4)
     cluster = NightlyCluster(None, start_ms=at("2027-02-08T00:00"), level=4)
     cluster.must(SetCalendar("closed", ("02-10",)))
     cluster.must(PutJob(moving("0 9 10 * *", Move.PREVIOUS)))

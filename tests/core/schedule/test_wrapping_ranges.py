@@ -7,15 +7,11 @@ from itertools import islice
 from random import Random
 
 import pytest
-from peercron.core.commands.older_levels import command_for_level
 
-from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob, StageJobs
-from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.schedule import cron
 from peercron.core.schedule.in_words import cron_in_words
 from peercron.core.schedule.slots import check, slots_after
-from tests.core.builders import definition
 
 #: A Friday.
 NEW_YEAR = datetime(2027, 1, 1, tzinfo=UTC)
@@ -114,16 +110,3 @@ def test_the_times_are_those_of_celery(seed: int) -> None:
 )
 def test_a_text_without_a_valid_wrap_stays_as_it_is(text: str) -> None:
     assert cron.unwrapped(text) == text
-
-
-def test_a_cluster_at_level_6_gets_lists() -> None:
-    new = definition(trigger=CronTrigger("0 22-6 * * *", more=("0 9 * * mon-fri", "0 9 * * 6-0", "0 9 * * 6,0")))
-    old = definition(trigger=CronTrigger("0 22-23,0-6 * * *", more=("0 9 * * mon-fri", "0 9 * * 6,0")))
-    for make in (
-        PutJob,
-        lambda row: ApplyJobs((row, definition("other"))),
-        lambda row: StageJobs("f", JobsPart(0, (row,))),
-        lambda row: MoveJob("default/job", "default", "b", None, row),
-    ):
-        assert [command_for_level(make(new), level) for level in (5, 6, 7)] == [make(old), make(old), make(new)]
-        assert command_for_level(make(old), 6) == make(old)

@@ -7,10 +7,7 @@ from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
-from peercron.core.commands.older_levels import command_for_level
 
-from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob, ResumeJob, StageJobs
-from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Move
 from peercron.core.model.triggers import AtTrigger, EveryTrigger
@@ -53,18 +50,6 @@ def test_a_job_keeps_its_zone(keys):
     shown = render_job(row)
     assert (shown["timezone"], shown.get("not_after")) == ("Asia/Tokyo", keys.get("not_after"))
     assert read_job(shown).definition == row
-
-
-def test_a_cluster_at_level_4_gets_the_definition_without_the_zone():
-    new, old = (definition(trigger=AtTrigger(1_000, zone)) for zone in ("Asia/Tokyo", "UTC"))
-    for make in (
-        PutJob,
-        lambda row: ApplyJobs((row, definition("other"))),
-        lambda row: StageJobs("f", JobsPart(0, (row,))),
-        lambda row: MoveJob("default/job", "default", "b", None, row),
-    ):
-        assert (command_for_level(make(new), 4), command_for_level(make(new), 5)) == (make(old), make(new))
-    assert command_for_level(ResumeJob("default/job"), 4) == ResumeJob("default/job")
 
 
 def test_a_moved_slot_keeps_its_local_time_when_the_clocks_change():

@@ -124,10 +124,8 @@ async def test_a_rejected_message_is_sent_again_when_the_channel_is_set(site, re
     assert "alerts_dropped" not in await checks(site)
 
 
-@pytest.mark.parametrize("level", [3, 4])
 @pytest.mark.parametrize("kind", ["slack", "teams", "discord", "ntfy", "webhook"])
-async def test_a_rejected_message_does_not_hold_up_the_next(site, receiver, tmp_path, caplog, kind, level):
-    site.node.state.level = level
+async def test_a_rejected_message_does_not_hold_up_the_next(site, receiver, tmp_path, kind):
     (tmp_path / "url").write_text(f"{receiver.url}/topic")
     sender = await sender_with(site, kind=kind, file=str(tmp_path / "url"), target=receiver.url * (kind == "webhook"))
     receiver.answers = [(400, "bad")]
@@ -136,7 +134,7 @@ async def test_a_rejected_message_does_not_hold_up_the_next(site, receiver, tmp_
         await a_minute_later(site, sender)
     assert [b"job a failed" in body for _, _, body in receiver.got] == [True, False, False]
     assert b"an alert was refused" in receiver.got[1][2]
-    assert "alerts_dropped" in await checks(site) if level == 4 else "alert_dropped" in caplog.messages
+    assert "alerts_dropped" in await checks(site)
 
 
 async def test_a_deferred_address_gets_its_mail_later_and_holds_up_nobody(site, serve, caplog):

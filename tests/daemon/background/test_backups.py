@@ -150,12 +150,6 @@ async def test_a_failing_backup_is_a_problem_until_one_is_saved(member):
     assert await problems(member) == []
 
 
-async def test_no_failing_backup_is_reported_at_level_5(member):
-    member.node.state.level, member.node.counters.backup_problem = 5, "no room"
-    index = member.node.state.index
-    assert (await problems(member), member.node.state.index) == ([], index)
-
-
 async def test_a_disk_that_hangs_is_a_failure_and_takes_few_threads(member, monkeypatch):
     calls, answers = [], threading.Event()
     monkeypatch.setattr(backups, "DISK_S", 0.02)

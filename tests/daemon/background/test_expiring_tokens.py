@@ -55,9 +55,3 @@ async def test_other_teams_see_neither_it_nor_a_token_of_the_cluster_with_their_
 async def test_a_token_for_a_week_makes_no_noise(teams):
     await teams.ask("POST", "/v1/tokens", {"name": "trial", "scopes": ["jobs@shop"], "expires": "7d"})
     assert await titles_after(teams, 6) == {}
-
-
-async def test_no_token_is_reported_at_level_6(teams, ci):
-    teams.node.state.level = 6
-    await teams.dead_letter("shop")
-    assert await titles_after(teams, 84) == {"ops": ["queue shop/mail has dead letters"]}

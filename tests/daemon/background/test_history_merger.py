@@ -195,13 +195,12 @@ async def test_a_run_counts_once_if_two_members_bring_it_under_different_keys(st
     assert await survivor.node.history.ask(lambda found: count_rows(found, (0, END))) == 1
 
 
-async def test_the_fork_of_a_later_generation_is_merged_as_soon_as_the_level_allows(start_site: StartSite) -> None:
+async def test_the_fork_of_a_later_generation_is_merged(start_site: StartSite) -> None:
     other, returned = await recovered(start_site, 2, has_forks=False)
     state, index, copiers = other.node.state, (1 << GENERATION_SHIFT) + 5, [copier(returned), copier(other)]
     state.generation = 1
     returned.node.history.file.add([row(MONDAY)])
     returned.node.history.file.note_fork(Fork("b", 0, END, 1, index))
-    for state.level, generation, merged in ((5, 1, set()), (6, 3, {MONDAY})):
-        for each in copiers:
-            await each.look()
-        assert (state.generation, await slots(other)) == (generation, merged)
+    for each in copiers:
+        await each.look()
+    assert (state.generation, await slots(other)) == (3, {MONDAY})

@@ -54,9 +54,7 @@ def set_disk(monkeypatch, *, free_blocks=1 << 20, free_inodes=50_000, blocks=1 <
     monkeypatch.setattr(os, "statvfs", lambda _: disk)
 
 
-@pytest.mark.parametrize(("level", "problems"), [(6, ["disk n1"]), (7, ["disk_full n1", "disk n1"])])
-async def test_a_full_disk_has_a_problem_of_its_own_from_level_7_on(site, watcher, monkeypatch, level, problems):
-    site.node.state.level = level
+async def test_a_full_disk_has_a_problem_of_its_own(site, watcher, monkeypatch):
     set_disk(monkeypatch, free_blocks=0)
     assert await look(watcher, site) == problems
     set_disk(monkeypatch)

@@ -22,10 +22,3 @@ async def test_calls_without_a_job_are_an_alert_until_they_are_gone(site, watche
     assert await look(watcher, site, 60) == ["orphaned_calls default/mail"]
     await site.node.do(PurgeQueue("default", "mail"))
     assert await look(watcher, site) == []
-
-
-async def test_no_stuck_call_is_reported_at_level_5(site, watcher):
-    site.node.state.level = 5
-    index = site.node.state.index
-    assert await look(watcher, site, 120) == []
-    assert site.node.state.index == index, "the command would be refused, with all other reports in it"

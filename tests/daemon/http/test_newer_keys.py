@@ -5,26 +5,24 @@ import pytest
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.members import OpenSession
-from peercron.core.commands.pools import SetPool
-from peercron.core.model.rates import Rate
-from peercron.core.model.resources import DeclaredPool
+from peercron.core.model.task_kinds import CommandTask, HttpTask
 from peercron.daemon.http.newer_keys import refuse_newer_keys
 from peercron.errors import Refused
 from tests.core.builders import cluster, definition, done, info
 
 
 @pytest.mark.parametrize(
-    ("command", "key"),
+    ("task", "key"),
     [
-        (SetPool("api", 1, rate=Rate(1, 1)), "pool api: rate"),
-        (ApplyJobs((), resources=(DeclaredPool("api", 1, rate=Rate(1, 1)),)), "pool api: rate"),
-        (ApplyJobs((definition("a"), definition("b", pool="api", priority=1))), "job default/b: priority"),
+        (CommandTask(("true",), shares_data=True), "shared_data"),
+        (HttpTask("GET", "http://shop/", shares_token=True), "http.send_token = true"),
     ],
 )
-def test_the_key_and_the_older_member_are_named(command, key):
+def test_the_key_and_the_older_member_are_named(task, key):
+    command = ApplyJobs((definition("a"), definition("b", task=task)))
     refuse_newer_keys(cluster("a"), command)
     state = ClusterState()
-    done(state, OpenSession(info("a", level=5, version="0.5.0"), 1))
-    refuse_newer_keys(state, SetPool("api", 1))
-    with pytest.raises(Refused, match=f"{key} needs all members .*; a runs 0.5.0"):
+    done(state, OpenSession(info("a", level=7, version="0.7.0"), 1))
+    refuse_newer_keys(state, ApplyJobs((definition("a"),)))
+    with pytest.raises(Refused, match=f"job default/b: {key} needs all members .*; a runs 0.7.0"):
         refuse_newer_keys(state, command)

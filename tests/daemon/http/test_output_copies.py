@@ -9,7 +9,6 @@ import logging
 import os
 import re
 from collections import Counter
-from dataclasses import replace
 from getpass import getuser
 from pathlib import Path
 from urllib.parse import quote, unquote
@@ -32,8 +31,7 @@ from peercron.daemon.background.output_sender import LOOK_EVERY_S, RECENT_S, Out
 from peercron.daemon.http.interfaces import OUTPUT_COPIES
 from peercron.execution.outputs.output import text_tail
 from peercron.execution.process_attempts import file_stem
-from peercron.formats.outputs.packing import PACKED_BYTES_MAX, pack
-from peercron.formats.outputs.pieces import Piece
+from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.outputs.short_form import SHORT_BYTES_MAX
 from tests.core.builders import cluster, done, info
 from tests.daemon.http.conftest import NOW_MS, Site, StartSite
@@ -461,13 +459,3 @@ def test_the_copy_of_an_output_is_kept_at_another_site_if_possible() -> None:
     firsts = Counter(keepers(state, f"7f/{n}", "id-a")[0].info.name for n in range(200))
     assert set(firsts) == {"c", "d"}
     assert min(firsts.values()) > 60
-
-
-@pytest.mark.parametrize("level", [4, 5])
-async def test_a_member_of_level_4_gets_the_short_form(start_site: StartSite, tmp_path: Path, level: int) -> None:
-    owner, _ = await two_sites(start_site, tmp_path)
-    other, packed = owner.node.state.members["id-n2"], pack([Piece(n << 20, b"x" * (1 << 20)) for n in range(3)])
-    assert await sender_of(owner).requests.put(
-        replace(other, info=replace(other.info, level=level)), "7-a%2F1.log", packed
-    )
-    assert [len(copy) <= SHORT_BYTES_MAX for copy in copies(tmp_path)] == [level == 4]

@@ -14,7 +14,7 @@ from peercron.core.apply import shared_state_history
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.shared_state import DeleteKey, PutKey
 from peercron.daemon.http import streaming
-from peercron.errors import Compacted, Refused
+from peercron.errors import Compacted
 from peercron.node import shared_state_feed
 from peercron.node.shared_state_feed import StateFeed, change_view
 from tests.core.builders import cluster, done
@@ -165,17 +165,6 @@ async def test_invalid_watch_parameters_are_rejected(site: Site, query: str, pat
     assert (answer.status, answer.json["errors"][0]["path"]) == (400, path)
 
 
-async def test_a_cluster_with_old_members_cannot_stream_changes(site: Site) -> None:
-    index = await put(site)
-    site.node.state.level = 1
-    reading = asyncio.create_task(site.get(f"{STATE}?index={index}&wait=60s"))
-    await site.node.waiting.wait()
-    await put(site, "l")
-    assert [entry["key"] for entry in (await reading).json["keys"]] == ["k", "l"]
-    answer = await site.get(f"{STATE}?watch=1")
-    assert (answer.status, answer.json["code"]) == (409, "unsupported")
-
-
 async def test_a_node_that_has_not_caught_up_blames_no_old_member(site: Site) -> None:
     site.node.state.level, site.node.has_leader = 1, False
     assert (await site.get(f"{STATE}?watch=1&from=5")).status == 503
@@ -259,11 +248,6 @@ def test_the_size_of_a_batch_is_limited(monkeypatch: pytest.MonkeyPatch, name: s
         index = feed.after(state, "default", "", index).index
     assert seen == written
     assert index == state.index
-
-
-def test_watching_needs_a_newer_feature_level() -> None:
-    with pytest.raises(Refused, match=r"0\.2\.0"):
-        StateFeed().after(ClusterState(), "default", "", 0)
 
 
 def test_a_deleted_key_is_a_change() -> None:

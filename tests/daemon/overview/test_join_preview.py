@@ -15,8 +15,8 @@ ORDERS, RATES = scheduled("orders", "0 * * * *"), scheduled("rates", "20 4 * * *
 INVOICE = step("invoice", "orders rates")
 
 
-def notes(*definitions, level=4):
-    state = replace(cluster("a"), level=level)
+def notes(*definitions):
+    state = cluster("a")
     return list(notes_on_join(state, definitions[-1], {each.key: each for each in definitions}, MONDAY))
 
 
@@ -28,16 +28,15 @@ def test_the_note_names_the_rarest_schedule_and_the_next_pair():
 
 
 @pytest.mark.parametrize(
-    ("definitions", "level", "part"),
+    ("definitions", "part"),
     [
-        ((ORDERS, step("rates"), INVOICE), 4, "a run of rates has no schedule"),
-        ((step("orders"), step("rates"), INVOICE), 4, "none of these jobs has a schedule"),
-        ((ORDERS, RATES, replace(INVOICE, require=Require.ANY_SUCCEEDED)), 4, "nothing is paired"),
-        ((ORDERS, RATES, INVOICE), 3, "once all members run release 0.4.0"),
+        ((ORDERS, step("rates"), INVOICE), "a run of rates has no schedule"),
+        ((step("orders"), step("rates"), INVOICE), "none of these jobs has a schedule"),
+        ((ORDERS, RATES, replace(INVOICE, require=Require.ANY_SUCCEEDED)), "nothing is paired"),
     ],
 )
-def test_the_note_says_which_other_rule_applies(definitions, level, part):
-    assert part in notes(*definitions, level=level)[-1]
+def test_the_note_says_which_other_rule_applies(definitions, part):
+    assert part in notes(*definitions)[-1]
 
 
 def test_the_next_pair_is_left_out_while_its_times_are_unknown():

@@ -146,7 +146,6 @@ async def test_an_invitation_sets_the_name_and_role(asked: tuple[str, ...], name
         (newcomer(address="0.0.0.0:7400"), "cannot be dialled"),
         (newcomer(address=" B:07400"), "is the address of member b"),
         (newcomer(role="boss"), "must be one of voter, witness, learner"),
-        (newcomer(role="learner"), "release 0.3.0 or newer on all members"),
         (newcomer("a b"), "is not a valid node name"),
         (("", "", "n:7400", ""), "must have 1 to"),
         (("x" * (ADDRESS_LENGTH_MAX + 1), "", "n:7400", ""), f"must have 1 to {ADDRESS_LENGTH_MAX} characters"),
@@ -200,13 +199,6 @@ async def test_a_member_changes_its_own_seat() -> None:
     assert "is not a valid node name" in await refusal(one.reseat("b", ("-", "b:1", "")))
     assert "must be one of" in await refusal(one.reseat("b", ("", "b:1", "boss")))
     assert "cannot become a learner" in await refusal(one.reseat("b", ("", "b:1", "learner")))
-
-
-async def test_no_member_stays_a_learner_while_older_members_would_give_it_a_vote() -> None:
-    at = driver("a", "b", c=Role.LEARNER)
-    request = ("", "c:7400", "learner")
-    older = ClusterState(level=LEARNER_LEVEL - 1)
-    assert "release 0.3.0 or newer on all members" in await refusal(changes_of(at, older).reseat("c", request))
 
 
 async def test_a_learner_can_ask_for_its_vote_later() -> None:

@@ -30,15 +30,6 @@ def test_a_removal_from_a_quiet_cluster_has_its_own_time() -> None:
     assert first_ms == second_ms == pytest.approx(asked_ms, abs=1_000)
 
 
-def test_a_change_has_no_time_at_level_5() -> None:
-    """Release 0.5.0 would halt at a configuration with a time."""
-    quiet = QuietCluster()
-    quiet.leader.api.state.level = 5
-    replica, gone = quiet.leader.node.driver.replica, quiet.followers[0]
-    assert replica.change(tuple(seat for seat in replica.configuration.seats if seat.id != gone.address)) is None
-    assert replica.configuration.at_ms == 0
-
-
 def test_events_have_the_time_of_their_configuration_but_the_time_never_goes_back() -> None:
     state = ClusterState(event_log=EventLog(0), now_ms=1_000)
     steps = {0: seats("a"), 5_000: seats("a", b=Role.LEARNER), 9_000: seats("a", "b"), 8_000: seats("b")}

@@ -18,6 +18,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember, OpenSession
 from peercron.core.commands.shared_state import PutKey
+from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.core.service_steps import Action, ServiceStep, advised, change_setting, steps_of
 from peercron.errors import NoLeader, Refused
@@ -102,7 +103,9 @@ class Stage:
         self.driver.replica.configuration = Configuration(tuple(seats.values()))
 
     def joined(self, id_: str, name: str, incarnation: str) -> None:
-        apply(self.state, OpenSession(MemberInfo(id_, name, f"{id_}:1", "", incarnation=incarnation), 1), 0)
+        apply(
+            self.state, OpenSession(MemberInfo(id_, name, f"{id_}:1", "", level=LEVEL, incarnation=incarnation), 5), 0
+        )
 
 
 def test_the_connections_follow_the_configuration() -> None:

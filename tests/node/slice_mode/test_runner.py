@@ -28,7 +28,6 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.queries.runs.lookups import entries_of
-from peercron.core.reasons import coded
 from peercron.core.schedule import slice_mode
 from peercron.errors import NoLeader
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
@@ -457,18 +456,6 @@ async def test_a_drained_node_runs_no_slots(stage: Stage) -> None:
     stage.pass_time(30)
     assert stage.slots == []
     assert stage.unreported() == {own(1)[0]: ("missed", "node a is drained")}
-
-
-@pytest.mark.parametrize(("level", "reason"), [(2, "node a is drained"), (3, coded("node_drained", "a"))])
-async def test_reasons_are_reported_in_the_form_that_all_members_store(stage: Stage, level: int, reason: str) -> None:
-    """Members of release 0.2.0 do not know codes of reasons."""
-    stage.cluster.level = level
-    stage.put()
-    stage.do(DrainMember("id-a"))
-    stage.connected = True
-    stage.pass_time(30)
-    await until(lambda: stage.reports)
-    assert [entry.reason for entry in stage.reports[0].entries] == [reason]
 
 
 async def test_a_node_with_a_full_disk_starts_no_slots(stage: Stage) -> None:

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from peercron.core.commands.runs import RunJob
 from peercron.core.commands.tokens import CreateToken
+from peercron.core.feature_level import LEVEL
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.task_kinds import CommandTask
@@ -36,7 +37,7 @@ LEASE_S = 30
 
 
 def hello_of(name, session=1, place="here", **changes):
-    info = MemberInfo(f"{name}.01", name, "", "", level=4, place=place)
+    info = MemberInfo(f"{name}.01", name, "", "", level=LEVEL, place=place)
     return replace(Hello(info, f"key of {name}", session), **changes)
 
 

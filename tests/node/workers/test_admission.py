@@ -48,6 +48,7 @@ def test_a_hello_that_is_rejected_says_why_and_enters_no_log(single) -> None:
         (new, revoked, codes.UNAUTHORIZED, False, "revoked"),
         (hello_of("known", key="guess"), WEB_TOKEN, codes.UNAUTHORIZED, False, "another key"),
         (hello_of("w", cluster="other"), WEB_TOKEN, codes.OTHER_CLUSTER, False, "another cluster"),
+        (replace(new, info=replace(new.info, level=6)), WEB_TOKEN, codes.UNSUPPORTED, True, "0.7.0 or newer"),
         (hello_of("w", key=""), WEB_TOKEN, "invalid", False, "needs a key"),
         (hello_of("w", session=0), WEB_TOKEN, "invalid", False, "session"),
         (replace(new, info=replace(new.info, version="1\nok  all is well")), WEB_TOKEN, "invalid", False, "control"),
@@ -187,16 +188,11 @@ def test_workers_learn_that_the_voters_have_changed(voters) -> None:
     assert set(line.got[0].voters) - set(line.all(Welcome)[1].voters) == {f"http://{gone.name}:8400"}
 
 
-def test_a_session_from_an_older_level_gets_its_missing_setting_when_the_level_rises(single) -> None:
+def test_a_session_from_an_older_level_gets_its_missing_setting_when_the_worker_returns(single) -> None:
     state, plain = single.api(single.leader).state, hello_of("w")
-    hello = replace(plain, info=replace(plain.info, level=state.level, lost_after_max_ms=7_000))
-    level, state.level = state.level, 5
-    single.run(1)
-    assert isinstance(single.answer_to(hello), Welcome)
-    before, served = state.workers[hello.info.id], single.leader.node.workers.served[hello.info.id]
-    assert (before.info.lost_after_max_ms, served.is_closed) == (None, False)
-    state.level = level
-    single.run(1)
-    assert served.is_closed
+    hello = replace(plain, info=replace(plain.info, lost_after_max_ms=7_000))
+    assert isinstance(single.answer_to(plain), Welcome)
+    before = state.workers[hello.info.id]
+    assert before.info.lost_after_max_ms is None
     assert isinstance(single.answer_to(hello), Welcome)
     assert state.workers[hello.info.id] == replace(before, info=replace(before.info, lost_after_max_ms=7_000))

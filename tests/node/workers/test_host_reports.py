@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from unittest.mock import Mock
-
 import pytest
 
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.formats.wire.worker_messages import ClusterTime, HostReport
-from peercron.node.workers.server import HostReports
-from tests.core.worker_builders import with_workers
 
 # The end of a simulation leaves coroutines that are never awaited.
 pytestmark = pytest.mark.filterwarnings(
@@ -33,12 +29,3 @@ def test_a_fault_is_stored_once_and_cleaned_and_a_flood_is_ignored(single) -> No
     assert (fault.cause[:5], len(fault.cause), len(line.all(ClusterTime))) == (r"\x1b[", REASON_LENGTH_MAX, 3)
     assert list(single.state.problems) == ["workers_faulty web"]
     assert (entries_for(()), single.state.problems) == (1, {})
-
-
-def test_no_fault_is_proposed_at_level_4() -> None:
-    state, proposals = with_workers("w"), Mock()
-    for level, proposed in ((4, 0), (5, 1)):
-        state.level = level
-        worker = Mock(id="w.1", session=1, heard_s=100.0, host_reported_s=0.0)
-        HostReports(Mock(state=state), proposals, lambda: 0).on_report(worker, HostReport(1, (("disk", "full"),)))
-        assert proposals.propose.call_count == proposed

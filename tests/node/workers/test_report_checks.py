@@ -115,14 +115,13 @@ def test_only_news_about_the_checks_of_the_workers_group_are_proposed(single) ->
     assert isinstance(checked("w", "up"), Done)
 
 
-@pytest.mark.parametrize(("level", "kept"), [(6, None), (7, FileIdentity((0, 1, 2, 3), 5))])
-def test_the_identity_of_a_file_is_proposed_within_its_limit_and_its_level(single, level, kept) -> None:
+def test_the_identity_of_a_file_is_proposed_within_its_limit(single) -> None:
     single.join("w")
     single.put_job(job_of(trigger=ProbeTrigger(Check(TRIGGER_CHECK, FileProbe("/in")))))
     (uid,) = single.state.jobs
     report = HealthReport(uid, TRIGGER_CHECK, "w.01", True, file=FileIdentity(tuple(range(9_000)), 5))
-    checked = check_report(replace(single.state, level=level), "w.01", 1, ReportHealth("w.01", 1, (report,)), 0)
-    assert checked.report.reports[0].file == kept
+    checked = check_report(single.state, "w.01", 1, ReportHealth("w.01", 1, (report,)), 0)
+    assert checked.report.reports[0].file == FileIdentity((0, 1, 2, 3), 5)
 
 
 def test_a_flood_of_reports_is_read_slowly_and_delays_no_other_worker(voters) -> None:

@@ -13,9 +13,7 @@ from peercron.core.model.policies import Guarantee, Keep, Retry
 from peercron.core.model.rates import Rate
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask
-from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.formats.api.credentials import ROOT, attempt_of_credential
-from peercron.formats.wire.codec import to_plain
 from peercron.formats.wire.snapshot import SnapshotReader
 from peercron.formats.wire.worker_messages import Answer, Assigned, Spec
 from peercron.node.state_machine import StateMachine
@@ -110,12 +108,11 @@ def test_a_worker_gets_all_of_many_large_specs(single, monkeypatch) -> None:
     assert len(again.attempts) == 5
 
 
-@pytest.mark.parametrize(("level", "sent", "fields"), [(4, 0, 20), (5, 5 << 20, 21)])
-def test_only_a_worker_that_can_read_it_gets_the_limit_of_the_output(single, level, sent, fields) -> None:
-    line = single.join("w", info=replace(hello_of("w").info, level=level))
+def test_a_worker_gets_the_limit_of_the_output(single) -> None:
+    line = single.join("w")
     single.assign(line, job_of(keep=Keep(output_bytes_max=5 << 20)))
     (message,) = line.all(Spec)
-    assert (message.spec.output_bytes_max, len(to_plain(AttemptSpec, message.spec))) == (sent, fields)
+    assert message.spec.output_bytes_max == 5 << 20
 
 
 def test_a_worker_learns_the_limits_of_a_jobs_outputs(single) -> None:
@@ -133,23 +130,21 @@ def test_the_retry_of_an_older_run_brings_the_limits_that_the_job_has_now(single
     assert line.all(Spec)[-1].keep_output_ms == 86_400_000
 
 
-@pytest.mark.parametrize("level", [5, 6])
-def test_only_a_worker_that_can_read_it_learns_that_a_rate_waits_for_the_real_start(single, level) -> None:
-    line = single.join("w", info=replace(hello_of("w").info, level=level))
+def test_a_worker_learns_that_a_rate_waits_for_the_real_start(single) -> None:
+    line = single.join("w")
     single.do(SetPool("api", 1, rate=Rate(1, 1_000)))
     key = single.assign(line, job_of(pool="api", guarantee=Guarantee.AT_MOST_ONCE))
-    assert [message.spec.has_rate for message in line.all(Spec)] == [level == 6]
+    assert [message.spec.has_rate for message in line.all(Spec)] == [True]
     for is_running in (False, True):
         single.verdict(line, AttemptStarted(*key, 1, is_running=is_running))
         assert bool(single.state.pool_starts) is is_running
 
 
-@pytest.mark.parametrize(("level", "name"), [(5, ""), (6, "a.sh")])
-def test_only_a_worker_that_can_read_it_gets_the_name_of_a_script(single, level, name) -> None:
-    line = single.join("w", info=replace(hello_of("w").info, level=level))
+def test_a_worker_gets_the_name_of_a_script(single) -> None:
+    line = single.join("w")
     single.assign(line, replace(job_of(), task=CommandTask(script="date\n", script_name="a.sh")))
     (message,) = line.all(Spec)
-    assert message.spec.task == CommandTask(script="date\n", script_name=name)
+    assert message.spec.task == CommandTask(script="date\n", script_name="a.sh")
 
 
 def test_an_older_worker_runs_a_job_with_shared_data_and_gets_a_task_that_it_can_read(single) -> None:
@@ -158,11 +153,10 @@ def test_an_older_worker_runs_a_job_with_shared_data_and_gets_a_task_that_it_can
     assert [message.spec.task for message in line.all(Spec)] == [task]
 
 
-@pytest.mark.parametrize(("level", "inherited"), [(5, {}), (6, {"db": "prod"})])
-def test_an_older_worker_gets_no_inherited_default_that_would_override_that_of_a_function(single, level, inherited):
-    line, first = single.join("w", info=replace(hello_of("w").info, level=level)), job_of(params=(("db", "prod"),))
+def test_a_worker_gets_the_defaults_that_a_step_inherits(single):
+    line, first = single.join("w"), job_of(params=(("db", "prod"),))
     single.put_job(first)
     single.put_job(job_of("wipe", task=ClassTask("shop:wipe"), after=(first.key,), params=(("own", "1"),)))
     single.verdict(line, AttemptFinished(*single.assign(line, first), AttemptState.SUCCEEDED, 1, 0))
     single.until(lambda: len(line.all(Spec)) == 2)
-    assert dict(line.all(Spec)[1].spec.params) == inherited | {"own": "1"}
+    assert dict(line.all(Spec)[1].spec.params) == {"db": "prod", "own": "1"}

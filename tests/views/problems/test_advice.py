@@ -120,8 +120,6 @@ def test_no_repair_replaces_a_live_run() -> None:
     assert repair(state) == RetryRun(KEY, last), "this policy allows no backfill"
     fired(state, NOW + 3 * SECOND)
     assert repair(state) == RetryRun(KEY, last), "the retry waits for the live run"
-    state.level = 4
-    assert repair(state) == Look(job=KEY)
 
 
 def test_no_run_is_offered_while_no_node_could_take_it() -> None:
@@ -279,7 +277,7 @@ def test_a_lost_run_that_has_reported_its_success_is_not_repeated_and_hides_no_o
 
 
 @pytest.mark.parametrize("is_kept", [True, False])
-def test_the_note_names_the_successes_that_run_again_and_the_pauses_in_the_way(is_kept: bool) -> None:
+def test_the_note_names_the_pauses_in_the_way_and_no_success_that_stays(is_kept: bool) -> None:
     state = with_job()
     add_step(state, "load")
     add_step(state, "mail", "load", require=Require.ALL_DONE)
@@ -289,14 +287,12 @@ def test_the_note_names_the_successes_that_run_again_and_the_pauses_in_the_way(i
     if not is_kept:
         state.ended_flows.clear()
     assert repair(state).note == ""
-    state.level = 4
-    assert repair(state).note == "also repeats mail, which had succeeded"
     for key in (KEY, "default/load", "default/undo"):
         done(state, PauseJob(key))
-    assert repair(state).note == "first resume load; also repeats mail, which had succeeded"
+    assert repair(state).note == "first resume load"
 
 
-def test_the_note_of_a_backfill_names_the_successes_of_its_flows() -> None:
+def test_the_note_of_a_backfill_names_the_pause_of_its_job_and_no_success_that_stays() -> None:
     state = with_job()
     add_step(state, "mail", require=Require.ALL_DONE)
     for second in (1, 2):
@@ -307,8 +303,6 @@ def test_the_note_of_a_backfill_names_the_successes_of_its_flows() -> None:
     drop_unrepaired_flows(state)
     done(state, PauseJob(KEY))
     assert (repair(state).kind, repair(state).note) == ("backfill", "first resume job")
-    state.level = 4
-    assert (repair(state).kind, repair(state).note) == ("backfill", "also repeats mail, which had succeeded")
 
 
 def test_the_note_of_a_backfill_names_the_pause_of_the_cluster() -> None:

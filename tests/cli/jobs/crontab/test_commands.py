@@ -242,38 +242,6 @@ def test_check_says_which_lines_may_leave_processes_behind() -> None:
     assert 'processes that are still alive when their run ends are killed, unless background = "keep"' in second
 
 
-def test_an_import_during_an_upgrade_omits_settings_that_older_nodes_do_not_know(
-    shell: Shell, tab: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    tab.write_text("@daily service cups restart\n")
-    import_into(shell, tab)
-    assert shell.json("job", "list")[0]["background"] == "keep"
-    status = shell.node.status() | {"level": 2}
-    monkeypatch.setattr(shell.node, "status", lambda: status)
-    import_into(shell, tab)
-    assert "background" not in shell.json("job", "list")[0]
-
-
-@pytest.mark.parametrize("options", [("--apply",), ("--apply", "--dry-run"), ("--apply", "-o", "json")])
-def test_an_import_during_an_upgrade_names_the_jobs_that_lose_their_background_processes(
-    shell: Shell, tab: Path, monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...]
-) -> None:
-    def warnings(crontab: str) -> str:
-        tab.write_text(crontab)
-        result = shell("crontab", "import", *options, "--tz", "UTC", "--user", "ann", "--yes", str(tab))
-        assert result.exit_code == 0, result.output
-        return result.stderr
-
-    both = "@daily service cups restart\n@daily backup\n"
-    assert "is left out" not in warnings(both)
-    status = shell.node.status() | {"level": 2}
-    monkeypatch.setattr(shell.node, "status", lambda: status)
-    (line,) = [line for line in warnings(both).splitlines() if 'background = "keep" is left out of' in line]
-    assert ("service" in line, "backup" in line) == (True, False)
-    assert line.endswith("0.3.0 or newer on all members; upgrade them, then import the file again")
-    assert "is left out" not in warnings("@daily backup\n")
-
-
 @pytest.mark.processes
 def test_a_run_waits_for_its_processes_in_the_background_and_keeps_the_exit_code() -> None:
     import subprocess

@@ -201,9 +201,3 @@ def test_a_deletion_says_how_many_unrepaired_flows_it_gives_up(night: Shell) -> 
     failed_orders(night, 2)
     said = night.ok("job", "rm", "--yes", "load", "clean_a", "clean_b", "extract")
     assert 'job "extract" deleted, with 2 unrepaired flows' in said
-
-
-def test_a_retry_of_all_is_refused_while_a_member_is_too_old(night: Shell) -> None:
-    night.node.state.level = 6
-    failed_orders(night, 1)
-    assert "upgrade all members" in night("flow", "retry", "extract", "--all").stderr

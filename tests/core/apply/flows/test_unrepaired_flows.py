@@ -459,7 +459,7 @@ def test_the_upgrade_keeps_the_flows_that_are_still_unrepaired():
     shop.finish()
     for fails in ("ship", ""):
         shop.order(fails, RunJob("default/split", (("order", "1"),)))
-    assert "unrepaired" not in flow_view(shop.state, find_flow(shop.state, failed))
+    assert not shop.state.unrepaired_flows
     raise_level(shop.state)
     assert not violations(shop.state)
     assert (shop.kept(), shop.repairs()) == ([failed], {"failed": f"peercron flow retry {failed}"})

@@ -347,22 +347,6 @@ async def test_a_member_asks_the_others_for_what_its_history_lacks(start_site: S
     assert any("may run again" in note for note in answer.get("notes", ())) != other_knows
 
 
-async def test_at_level_6_a_scheduled_success_is_not_repeated_and_a_note_names_the_rest(site: Site) -> None:
-    state = site.node.state
-    ((id_, member),) = state.members.items()
-    state.level, state.members[id_] = 6, replace(member, info=replace(member.info, level=6, version="0.6.0"))
-    await hourly(site, "a")
-    await hourly(site, "once", **ONCE)
-    await step(site, "next", "a")
-    file = await save(site)
-    work(site, 1, failing=("once",))
-    refused = await site.ask("PUT", "/v1/snapshot?force=1&paused=1", file)
-    assert (refused.json["code"], "n1 runs" in refused.text, state.stage) == ("unsupported", True, None)
-    assert jobs_in((await preview(site, file))["starting"]) == ["once"]
-    (note,) = (await restore(site, file))["notes"]
-    assert (work(site, 1), "0.6.0" in note, "at_most_once" in note) == (["once@1"], True, True)
-
-
 @pytest.mark.parametrize(("outcome", "is_live"), [("succeeded", False), ("failed", True)])
 async def test_a_run_of_the_old_cluster_ends_when_a_member_brings_its_success(site: Site, outcome, is_live) -> None:
     await hourly(site, "a")

@@ -22,9 +22,7 @@ async def test_a_purge_that_must_wait_says_so_before_its_client_gives_up(site, m
 async def test_a_name_that_was_deleted_below_the_level_of_purges_can_still_be_purged(site):
     await site.ask("PUT", LAB, {})
     level, site.node.state.level = site.node.state.level, 6
-    refusal = (await site.ask("DELETE", f"{LAB}?purge=1")).text
-    assert ("a purge" in refusal, "PurgeNamespace" in refusal) == (True, False)
-    assert "set its settings again" in (await site.ask("DELETE", LAB)).text
+    await site.ask("DELETE", LAB)
     site.node.state.level = level
     await site.ask("PUT", LAB, {})
     assert (await site.ask("DELETE", f"{LAB}?purge=1")).json["purged"]

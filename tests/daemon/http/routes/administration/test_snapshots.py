@@ -288,14 +288,11 @@ async def test_restore_commands_without_a_result_are_retried(site: Site, applied
     assert not any(stumbling.left.values())
 
 
-@pytest.mark.parametrize(("level", "steps"), [(3, [0]), (4, [2, 2, 0])])
-async def test_a_forced_restore_ends_the_runs_in_steps_if_all_members_can(
-    site: Site, monkeypatch: pytest.MonkeyPatch, level: int, steps: list[int]
-) -> None:
+async def test_a_forced_restore_ends_the_runs_in_steps(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in "abcde":
         await site.put_job(name, nodes=["elsewhere"])
         await site.run_job(name)
-    site.node.state.level, propose, seen = level, site.node.propose, []
+    propose, seen = site.node.propose, []
 
     async def recording(command: Command, *more: object) -> Done:
         seen.append(command)
@@ -304,7 +301,7 @@ async def test_a_forced_restore_ends_the_runs_in_steps_if_all_members_can(
     monkeypatch.setattr(snapshot_restore, "RUNS_ENDED_AT_ONCE", 2)
     monkeypatch.setattr(site.node, "propose", recording)
     assert (await site.ask("PUT", "/v1/snapshot?force=1", file_of(ClusterState(), HEADER))).status == 200
-    assert [command.most for command in seen if isinstance(command, EndRuns)] == steps
+    assert [command.most for command in seen if isinstance(command, EndRuns)] == [2, 2, 0]
 
 
 async def test_a_restore_without_a_leader_changes_nothing(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from peercron.cli.errors import FAILED, NOT_FOUND
-from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.commands.runs import Backfill, PlaceRun, RetryFlow, RunJob
 from peercron.core.model.runs import AttemptState, RunState
@@ -144,11 +143,7 @@ async def push_out_of_ledger(site: Site) -> None:
     site.node.history.file.add((), NOW_MS)
 
 
-@pytest.mark.parametrize("level", [3, 4])
-async def test_a_slot_whose_last_step_failed_runs_again(
-    site: Site, level: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(rules, "BACKFILL_JUDGED_AT", rules.from_level(4 if level == 4 else 99))
+async def test_a_slot_whose_last_step_failed_runs_again(site: Site) -> None:
     await chain(site)
     await fill(site)
     await end_runs(site, failing="load")

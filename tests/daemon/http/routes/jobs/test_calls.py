@@ -38,12 +38,10 @@ async def test_a_waiting_request_gets_the_result_when_it_is_written(site, monkey
     assert (view["status"], view["value"], view["arguments"]) == ("succeeded", [1], {"to": "ann"})
 
 
-async def test_an_unknown_id_a_bad_wait_and_an_old_cluster_are_refused(site):
+async def test_an_unknown_id_and_a_bad_wait_are_refused(site):
     id_ = (await site.ask("POST", f"{MAIL}/items", {"payload": 1})).json["id"]
     assert (await site.ask("GET", f"{MAIL}/items/{id_ + 1}/result")).status == 404
     assert (await site.ask("GET", f"{MAIL}/items/{id_}/result?wait=soon")).status == 400
-    site.node.state.level = 3
-    assert (await site.ask("GET", f"{MAIL}/items/{id_}/result")).json["code"] == "unsupported"
 
 
 async def test_a_call_has_a_lasting_id_and_is_moved_and_cancelled(site):
@@ -70,13 +68,6 @@ async def test_headers_give_a_call_its_function_its_one_run_and_its_instant(site
         assert (await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=bad)).status == 400
 
 
-async def test_a_cluster_at_level_4_takes_a_call_as_a_plain_item(site):
-    site.node.state.level = 4
-    headers = {"Peercron-Call": "1", "Peercron-Callee": "shop:mail"}
-    answer = await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=headers)
-    assert (answer.status, answer.json["id"]) == (201, site.node.state.index)
-
-
 def with_headers(text):
     return {"Peercron-Call": "1", "Peercron-Call-Headers": b64encode(text.encode()).decode()}
 
@@ -87,9 +78,3 @@ async def test_a_call_keeps_the_headers_of_its_hooks(site):
     for bad in ("[]", '{"a": 1}', "{", json.dumps({"a": "x" * CALL_HEADERS_BYTES_MAX})):
         assert (await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=with_headers(bad))).status >= 400
     assert site.node.state.item_count == 1
-
-
-async def test_a_cluster_at_level_5_takes_a_call_without_its_headers(site):
-    site.node.state.level = 5
-    id_ = (await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=with_headers('{"a": "b"}'))).json["id"]
-    assert site.node.state.items["default/mail"][id_].headers == ""

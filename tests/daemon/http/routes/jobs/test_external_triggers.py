@@ -258,14 +258,6 @@ async def test_bytes_that_are_not_utf_8_cause_no_server_error(hooked: Site, tmp_
     assert (answer.status, "is empty" in answer.text) == (409, True)
 
 
-async def test_members_of_an_older_release_get_only_params(site: Site) -> None:
-    await put(site, "hooked", webhook=True)
-    site.node.state.level = 2
-    answer = await site.ask("POST", "/v1/hooks/hooked", {"day": "mon"}, headers={"X-GitHub-Event": "push"})
-    assert (answer.status, answer.json["params"], "payload" in answer.json) == (202, {"day": "mon"}, False)
-    assert (await site.ask("POST", "/v1/hooks/hooked", {"long": "x" * 20_000})).status == 422
-
-
 # Events and conditions.
 
 

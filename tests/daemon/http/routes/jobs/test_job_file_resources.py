@@ -240,19 +240,6 @@ async def test_the_text_of_one_job_must_not_have_resources(site: Site) -> None:
     assert (answer.status, answer.json["errors"][0]["path"]) == (422, "pools")
 
 
-async def test_a_cluster_in_an_upgrade_takes_its_own_export_but_no_changed_resource(site: Site) -> None:
-    await site.ask("POST", "/v1/apply", FILE)
-    await site.ask("POST", "/v1/jobs/a:pause", {"duration": "2h", "why": "new disks"})
-    site.node.state.level = 4
-    document = await exported(site)
-    assert (await site.ask("POST", "/v1/apply", document)).json["changed"] == 0
-    assert (await site.ask("PUT", "/v1/jobs/a", document["jobs"][0] | {"owner": "ops"})).status == 200
-    for route in ("/v1/plan", "/v1/apply"):
-        answer = await site.ask("POST", route, document | {"pools": [POOL | {"size": 3}]})
-        assert (answer.json["code"], "0.5.0" in answer.json["detail"]) == ("unsupported", True)
-    assert await exported(site) == document
-
-
 async def test_a_seed_creates_resources_and_replaces_none(site: Site, tmp_path: Path) -> None:
     path = tmp_path / "jobs.toml"
     path.write_text('[calendars.holidays]\ndays = [2027-12-25, "01-01"]\n[pools.db]\nsize = 1\n')

@@ -102,11 +102,11 @@ async def test_plan_names_channels_and_addresses_that_get_nothing(site: Site) ->
 
 
 async def test_plan_refuses_what_an_older_member_does_not_support(site: Site) -> None:
-    site.node.state.level = 2
-    body = {"jobs": [A | {"name": "täglich"}]}
+    site.node.state.level = 7
+    body = {"jobs": [A | {"user": "nobody", "shared_data": True}]}
     planned, applied = await site.ask("POST", "/v1/plan", body), await site.ask("POST", "/v1/apply", body)
-    assert planned.status == applied.status == 422
-    assert all(answer.json["detail"].startswith("job default/täglich: name:") for answer in (planned, applied))
+    assert planned.status == applied.status == 409
+    assert all(answer.json["detail"].startswith("job default/a: shared_data needs") for answer in (planned, applied))
 
 
 async def test_prune_deletes_only_jobs_of_the_owner(site: Site) -> None:

@@ -184,15 +184,6 @@ async def test_a_retry_from_a_success_still_repeats_all_later_steps(site: Site) 
     assert live_jobs(site) == ["clean_a", "clean_b"]
 
 
-async def test_a_cluster_at_level_5_refuses_a_retry_that_would_repeat_a_success(site: Site) -> None:
-    flow = await failed_flow(site)
-    success = await merge(site, "clean_a", NOW_MS, "e900", flow=flow["id"])
-    site.node.state.level = 5
-    answer = await site.ask("POST", url_of(flow, ":retry"), {})
-    assert (answer.status, live_jobs(site)) == (409, [])
-    assert success in answer.text
-
-
 async def test_a_run_that_only_the_history_has_says_how_to_repeat_it(site: Site) -> None:
     await site.put_job(every="1h")
     answer = await retry(site, await merge(site, "hello", SLOT_MS, "m900", outcome="failed"))

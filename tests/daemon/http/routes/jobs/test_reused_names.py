@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from tests.core.builders import job
@@ -43,21 +41,3 @@ async def test_a_file_brings_the_job_back_with_any_task(site: Site) -> None:
     uid = await pause_and_delete(site)
     answer = await site.ask("POST", "/v1/apply", {"owner": "shop", "jobs": [OTHER]})
     assert (answer.json["changes"][0]["returns"], job(site.node.state, "mail").uid) == (True, uid)
-
-
-@pytest.mark.parametrize(("keys", "is_paused"), [({}, False), ({"paused": True}, True)])
-async def test_at_level_6_another_task_gets_the_history_without_the_pause(
-    site: Site, keys: dict[str, Any], is_paused: bool
-) -> None:
-    site.node.state.level = 6
-    uid = await pause_and_delete(site)
-    answer = await site.ask("POST", "/v1/jobs", OTHER | keys)
-    assert (answer.json["paused"], answer.json["uid"]) == (is_paused, uid)
-
-
-@pytest.mark.parametrize(("level", "barriers"), [(5, 0), (6, 1), (7, 0)])
-async def test_only_at_level_6_the_node_must_first_hear_of_a_deletion(site: Site, level: int, barriers: int) -> None:
-    await site.put_job()  # the first write of a node waits for the tokens
-    site.node.state.level, site.node.barriers = level, 0
-    await site.ask("POST", "/v1/jobs", MAIL)
-    assert site.node.barriers == barriers

@@ -144,19 +144,6 @@ async def test_a_put_takes_a_job_from_its_owner_only_on_request(site: Site) -> N
     assert (seen.status, seen.json.get("owner")) == (200, None)
 
 
-async def test_level_5_knows_no_owners_and_no_returns(site: Site) -> None:
-    state = site.node.state
-    state.level = 5
-    await change(site, "apply", BILL | {"paused": True}, pools=[{"name": "db", "size": 1}])
-    await change(site, "apply", BILL | {"shell": "other"}, owner="crm", pools=[{"name": "db", "size": 2}])
-    first = job(state, "bill")
-    assert first.paused
-    await change(site, "apply?prune=1", owner="crm")
-    await change(site, "apply", BILL, owner="crm")
-    assert job(state, "bill").uid != first.uid
-    assert "owner" not in await site.put_job("bill")
-
-
 @pytest.mark.parametrize("action", ["apply", "apply?prune=1"])
 @pytest.mark.parametrize("edit", [{}, {"shell": "invoice"}])
 async def test_the_revert_of_a_rename_moves_the_job_back(site: Site, action: str, edit: dict[str, str]) -> None:
@@ -210,14 +197,6 @@ async def test_an_export_leaves_a_pause_to_its_source(site: Site, owner: str, st
     assert (await site.ask("POST", "/v1/apply", (await site.get("/v1/export")).json)).json["changed"] == 0
     await change(site, "apply", BILL, owner=owner)
     assert job(site.node.state, "bill").paused == stays
-
-
-async def test_level_5_takes_an_exported_pause_by_hand_and_exports_it_as_before(site: Site) -> None:
-    site.node.state.level = 5
-    exported = BILL | {"paused": True, "pause": {"by": "hand"}}
-    await change(site, "apply", exported)
-    assert (await site.ask("PUT", "/v1/jobs/copy", exported | {"name": "copy"})).json["paused"]
-    assert (await site.get("/v1/export?name=bill")).json["jobs"] == [BILL | {"paused": True}]
 
 
 @pytest.mark.parametrize("action", ["plan", "apply"])

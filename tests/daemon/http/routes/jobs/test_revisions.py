@@ -113,14 +113,6 @@ async def test_if_match_never_creates_and_if_none_match_never_replaces(site: Sit
         assert [answer.status if answer.status > 299 else 200 for answer in answers] == [412, 412, 200, 412, 200], path
 
 
-async def test_if_match_never_creates_while_an_old_release_is_a_member(site: Site) -> None:
-    site.node.state.level = 3
-    for path, body in list(OBJECTS.items())[:3]:
-        assert (await site.ask("PUT", path, body, headers={"If-Match": "*"})).status == 412
-        await site.ask("PUT", path, body)
-        assert (await site.ask("PUT", path, body, headers={"If-Match": "*"})).status == 200
-
-
 async def test_a_job_moves_with_its_edits_and_its_history(site: Site) -> None:
     seen = await site.put_job()
     await end_run(site, AttemptState.SUCCEEDED)
@@ -213,9 +205,8 @@ async def test_a_deletion_obeys_its_precondition(site: Site, path: str) -> None:
     assert (await site.ask("DELETE", path, headers={"If-Match": "*"})).status == 200
 
 
-@pytest.mark.parametrize("level", [4, 5])
-async def test_a_queue_is_deleted_only_in_the_revision_that_was_seen(site: Site, level: int) -> None:
-    site.node.state.level, path = level, "/v1/queues/default/q"
+async def test_a_queue_is_deleted_only_in_the_revision_that_was_seen(site: Site) -> None:
+    path = "/v1/queues/default/q"
     seen = (await site.ask("PUT", path, {})).json
     changed = (await site.ask("PUT", path, {"max_attempts": 9})).json
     assert (await site.ask("DELETE", path, headers=matching(seen))).status == 412

@@ -68,13 +68,6 @@ async def test_a_cluster_with_a_weak_secret_stores_nothing(site, secret):
     assert "at least 32 bytes" in (await store(site)).json["detail"]
 
 
-async def test_a_cluster_with_an_older_member_takes_neither_secrets_nor_their_jobs(site):
-    site.node.state.level = 5
-    assert (await store(site)).json["code"] == "unsupported"
-    for table in ({"shell": "true", "env": {"DSN": DSN}}, {"http": {"url": "http://shop", "send_token": False}}):
-        assert (await site.ask("PUT", "/v1/jobs/dump", table)).json["code"] == "unsupported"
-
-
 async def test_a_repeated_request_changes_nothing_even_at_a_node_with_the_other_key(site):
     once = {"headers": {"Idempotency-Key": "k"}}
     await store(site, **once)
