@@ -16,6 +16,8 @@ import hypothesis
 import pytest
 
 from peercron.client import application
+from peercron.jobs import class_loader
+from tests.gate.tiers import has_other_tier
 from tests.idle_time import idle_time, loop_of_test  # noqa: F401 - fixtures
 from tests.old_click import separate_the_streams
 from tests.open_resources import AFTER_TEST
@@ -46,16 +48,19 @@ for _signal in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
 
 
 def pytest_collection(session: pytest.Session) -> None:
-    """With `-n`, let each worker import its share of the test modules first.
+    """Stop the garbage collector, whose walks would take two fifths of the collection, and find next to nothing.
 
-    Later every worker imports all modules, and finds them compiled in the bytecode cache. Otherwise each worker would
-    compile all modules with rewritten assertions, which takes most of the time of an import.
+    With `-n`, let each worker import its share of the test modules first. Later every worker imports all modules, and
+    finds them compiled in the bytecode cache. Otherwise each worker would compile all modules with rewritten
+    assertions, which takes most of the time of an import.
     """
+    gc.disable()
     worker, count = os.environ.get("PYTEST_XDIST_WORKER", ""), os.environ.get("PYTEST_XDIST_WORKER_COUNT", "")
     if not worker:
         return
     given = (Path(argument.partition("::")[0]).absolute() for argument in session.config.args)
     paths = {path for each in given for path in (each.rglob("test_*.py") if each.is_dir() else [each])}
+    paths = {path for path in paths if not has_other_tier(path, session.config)}
     for path in sorted(paths)[int(worker.removeprefix("gw")) :: int(count)]:
         with suppress(Exception, pytest.skip.Exception):  # pytest will import the module again, and report that
             importlib.import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
@@ -66,35 +71,22 @@ def pytest_collection_finish() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(20_000, 10, 10)
+    gc.enable()
 
 
 @pytest.fixture(autouse=True)
-def _close_resources() -> Iterator[None]:
-    with AFTER_TEST:
-        yield
-
-
-@pytest.fixture(autouse=True)
-def _forget_application() -> Iterator[None]:
-    """A `Node` tells all clients of its program where their cluster is. That must not outlast its test."""
-    yield
-    application._current = None
-
-
-@pytest.fixture(autouse=True)
-def _restore_logging() -> Iterator[None]:
-    """Restore the logging configuration after each test, because tests may run commands that change it."""
+def _isolate(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Keep the tests of one process apart. This is one fixture, because each costs every test time."""
+    # Nodes must not warn of the decorated functions of other tests.
+    monkeypatch.setattr(class_loader, "uncovered_jobs", list)
     root = logging.getLogger()
     level, handlers = root.level, root.handlers[:]
-    yield
-    root.setLevel(level)
-    root.handlers[:] = handlers
-
-
-@pytest.fixture(autouse=True)
-def _jobs_of_other_tests_are_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
-    """All tests share a process. Its nodes must not warn of the decorated functions of other tests."""
-    monkeypatch.setattr("peercron.jobs.class_loader.uncovered_jobs", list)
+    with AFTER_TEST:
+        yield
+    application._current = None  # a `Node` tells all clients of its program where their cluster is
+    root.handlers[:] = handlers  # commands configure the log
+    if root.level != level:
+        root.setLevel(level)
 
 
 @pytest.fixture

@@ -59,6 +59,17 @@ def test_the_options_select_the_tests(tmp_path, arguments, selected):
     assert set(outcomes(tmp_path, TESTS, *arguments.split())[0]) == set(selected.split())
 
 
+@pytest.mark.parametrize(("arguments", "imported"), [((), []), (("--tier", "all"), ["a", "b"])])
+def test_the_default_tier_imports_no_module_of_another_tier(tmp_path, arguments, imported):
+    trace = "open({!r} + '.imported', 'w').close()\ndef test_it(): pass\n"
+    files = {
+        "tests/test_a.py": "pytestmark = pytest.mark.root\n" + trace.format("a"),
+        "tests/e2e/test_b.py": trace.format("b"),
+    }
+    outcomes(tmp_path, files, *arguments)
+    assert sorted(path.stem for path in tmp_path.glob("*.imported")) == imported
+
+
 @pytest.mark.parametrize(("markers", "selected"), [("not slow", "plain cluster"), ("slow", "seeds[0]")])
 def test_the_file_of_the_costs_says_which_tests_without_a_marker_are_slow(tmp_path, markers, selected):
     costs = "9 1 slow tests/test_a.py::test_seeds\n9 1 slow tests/e2e/test_b.py::test_cluster\n"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import re
 import subprocess
 from collections.abc import Generator
 from pathlib import Path
@@ -26,6 +27,10 @@ TIERS = {
 #: The tests of these folders need no marker.
 FOLDERS = {"tests/e2e/": "processes"}
 EXHAUSTIVE = "exhaustive"
+#: The line that gives all tests of a module a tier other than the default.
+_MODULE_TIER = re.compile(
+    rb"^pytestmark = \[?(pytest\.mark\.(root|browser|lint|processes)|\*?IN_A_BROWSER)\b", re.MULTILINE
+)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -68,9 +73,26 @@ def tier_of(item: pytest.Item) -> str:
     return marked_tier(item) or DEFAULT
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+def _tiers(config: pytest.Config) -> list[str]:
     has_paths = config.args_source is pytest.Config.ArgsSource.ARGS
-    tiers = config.getoption("tier") or ["all" if has_paths else DEFAULT]
+    return config.getoption("tier") or ["all" if has_paths else DEFAULT]
+
+
+def has_other_tier(path: Path, config: pytest.Config) -> bool:
+    """Return whether only the default tier runs, and the text of this module shows that it has no test of that tier."""
+    if not path.match("test_*.py") or _tiers(config) != [DEFAULT]:
+        return False
+    text = path.read_bytes()
+    is_marked = any(path.is_relative_to(config.rootpath / folder) for folder in FOLDERS) or _MODULE_TIER.search(text)
+    return bool(is_marked) and b"mark.default" not in text
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    return has_other_tier(collection_path, config) or None
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    tiers = _tiers(config)
     only = config.getoption("only_exhaustive")
     exhaustive = {True} if only else {False, config.getoption("exhaustive")}
     named = {argument.partition("::")[2] for argument in config.args}
