@@ -25,7 +25,6 @@ from peercron.core.model.members import MemberInfo, Seat
 from peercron.core.queries.nodes.late_founders import is_placeholder, joined_member
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
-from peercron.core.service_steps import RESTART, advised
 from peercron.core.stored_format import SINCE as SINCE
 from peercron.core.stored_format import level_of_field
 
@@ -114,14 +113,6 @@ def refusal_of_release(info: MemberInfo) -> str:
         f"{info.name} runs peercron {info.version}, but {RELEASES[LEVEL]} works only with {RELEASES[SERVED_LEVEL]} or"
         f" newer; upgrade {info.name}"
     )
-
-
-def with_missing_members(state: ClusterState, refusal: str) -> str:
-    """Return the sentence that refuses a feature, with the addresses of the members for which the level waits."""
-    addresses = " and at ".join(seat.address for seat in missing_seats(state))
-    if not addresses:
-        return refusal
-    return advised(f"{refusal}; start the missing member at {addresses}, or remove it", RESTART.of("member"))
 
 
 def joined(reasons: Sequence[str]) -> str:

@@ -7,15 +7,6 @@ import sys
 from importlib import import_module
 
 from peercron.daemon.python_gc import few_collections
-from peercron.system.config.settings import Settings
-
-
-def is_lone(settings: Settings) -> bool:
-    """Return whether the settings name no other member. An application's node then loads HTTP late; see `services`.
-
-    A node with TLS expects clients from other hosts, and could not ask them to wait.
-    """
-    return len(settings.peers) <= 1 and not settings.join and not settings.expect and not settings.uses_tls
 
 
 def import_node(*, with_http: bool = True) -> None:

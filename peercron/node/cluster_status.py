@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, overload
 from peercron.consensus.clock_offsets import MovedClock
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
-from peercron.core.feature_level import LEVEL, RELEASES, members_behind, with_missing_members
+from peercron.core.feature_level import LEVEL, RELEASES, members_behind
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.members import VOTING, Invitation, Role, Seat
 from peercron.core.model.problem_kinds import KINDS
@@ -34,6 +34,7 @@ from peercron.system.host.systems import is_linux
 from peercron.units import counted, format_duration
 from peercron.views.disconnected_attempts import WORKERS_AWAITED, member_notes
 from peercron.views.json_rows import instant
+from peercron.views.missing_members import with_missing_members
 from peercron.views.problems.problem import PlanningStop
 from peercron.views.problems.state_differences import open_differences
 

@@ -25,6 +25,7 @@ from peercron.formats.wire import snapshot
 from peercron.formats.wire.codec import UnknownRow, unpack_proposal
 from peercron.formats.wire.snapshot_parts_reader import Staging
 from peercron.node.gradual_release import replaceable_tables
+from peercron.views.missing_members import with_missing_members
 
 log = logging.getLogger(__name__)
 
@@ -88,7 +89,7 @@ class StateMachine:
         if self.is_early(command) and feature_level.level_of(command) <= feature_level.SERVED_LEVEL:
             return ""
         reason = feature_level.objection(self.state, command)
-        return feature_level.with_missing_members(self.state, words(reason)) if reason else ""
+        return with_missing_members(self.state, words(reason)) if reason else ""
 
     def is_early(self, command: Command) -> bool:
         """Return whether the command must wait until the cluster has reached `SERVED_LEVEL`."""

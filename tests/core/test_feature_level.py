@@ -15,12 +15,13 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import Command, Proposal
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.shared_state import PutKey
-from peercron.core.feature_level import LEVEL, RELEASES, SINCE, level_of, objection, row_in_level, with_missing_members
+from peercron.core.feature_level import LEVEL, RELEASES, SINCE, level_of, objection, row_in_level
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.core.reasons import stored, words
 from peercron.core.service_steps import RESTART, steps_of
 from peercron.core.stored_format import level_of_field, since
+from peercron.views.missing_members import with_missing_members
 from tests.core.builders import code, done, info
 from tests.formats.wire.format_listing import replicated_types
 from tests.formats.wire.random_rows import COMMANDS

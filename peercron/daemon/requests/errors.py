@@ -13,7 +13,7 @@ from peercron.formats.service_steps import step_views
 from peercron.node.port import NodePort
 from peercron.system.host.full_disk_errors import disk_full
 
-log = logging.getLogger("peercron.daemon.http.errors")  # operators filter their log by this name
+log = logging.getLogger(__name__)
 
 #: Error code -> HTTP status. Any other code means 500, unless the error has a `status` of its own.
 STATUS: Final = {

@@ -19,7 +19,7 @@ from peercron.client.launcher import node_for_calls
 from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, read_record, write_record
 from peercron.daemon.long_turns import run_watched
-from peercron.daemon.node_imports import import_node, is_lone
+from peercron.daemon.node_imports import import_node
 from peercron.daemon.node_record import record_of
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node import placement
@@ -265,7 +265,7 @@ class HostNode:
 
 def _import_node(settings: Settings) -> None:
     """Import the modules of a node. Raises ConfigError if the file of --seed is invalid."""
-    import_node(with_http=not is_lone(settings))
+    import_node(with_http=not settings.is_lone)
     import_module("peercron.embedded.host_node.request_connections")
     if settings.seed is not None:
         import_module("peercron.daemon.seed").seed_command(settings.seed)

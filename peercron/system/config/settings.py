@@ -209,6 +209,14 @@ class Settings:
         return self.tls == "auto" or self.tls_cert is not None
 
     @property
+    def is_lone(self) -> bool:
+        """Whether the settings name no other member. An application's node then loads HTTP late; see `daemon.services`.
+
+        A node with TLS expects clients from other hosts, and could not ask them to wait.
+        """
+        return len(self.peers) <= 1 and not self.join and not self.expect and not self.uses_tls
+
+    @property
     def trusts_network(self) -> bool:
         """Whether other hosts need no credential. With --insecure and no secret, their nodes have none to show."""
         return self.insecure and self.secret is None

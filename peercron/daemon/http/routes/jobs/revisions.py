@@ -10,7 +10,7 @@ from peercron.core.apply.jobs import plan_rollback, unknown_revision
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused as RefusedCommand
 from peercron.core.commands.jobs import RollBackJob
-from peercron.core.feature_level import objection, with_missing_members
+from peercron.core.feature_level import objection
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.revisions import Revision
 from peercron.core.queries.jobs.revisions import change_of, find_revision, revisions_of
@@ -37,6 +37,7 @@ from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_document, render_job
 from peercron.node.history.revisions import RunCounts, count_runs_by_revision
 from peercron.views.json_rows import instant
+from peercron.views.missing_members import with_missing_members
 
 
 @serves(api.LIST)
