@@ -116,12 +116,7 @@ async def record_successes(node: NodePort, successes: Sequence[Success]) -> None
     lost = f"run {successes[0].run_id} has succeeded, but a recovery or a restore has lost that outcome"
     if len(successes) > OLD_SUCCESSES_MAX:
         raise Refused("limit", f"{lost}, and at least {OLD_SUCCESSES_MAX} others; choose fewer slots or steps")
-    try:
-        await node.propose(RecordSuccesses(tuple(successes)), TIMEOUT_S)
-    except Refused as refused:
-        if refused.code != "unsupported":
-            raise
-        raise Refused("conflict", f"{lost}, so this request could repeat it; upgrade all members first") from None
+    await node.propose(RecordSuccesses(tuple(successes)), TIMEOUT_S)
 
 
 async def _success_among(node: NodePort, rows: list[HistoryRow], origin: str, since_ms: int = 0) -> list[Success]:

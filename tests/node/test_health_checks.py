@@ -22,7 +22,6 @@ from peercron.execution.probes.single_probe import Result
 from peercron.execution.reconciler import health_reports
 from peercron.node.health_checks import HealthReporter
 from peercron.node.state_machine import StateMachine
-from tests.core import builders
 from tests.core.builders import NOW, definition, done, info
 from tests.manual_time_loop import run_in_manual_time
 
@@ -218,9 +217,7 @@ async def test_a_node_whose_session_has_ended_reports_nothing() -> None:
     await staged.health.close()
 
 
-@pytest.mark.parametrize("level", [6, 7])
-async def test_a_report_names_its_file_from_level_7_on(monkeypatch: pytest.MonkeyPatch, level: int) -> None:
-    monkeypatch.setattr(builders, "LEVEL", level)
+async def test_a_report_names_its_file() -> None:
     staged, check = Staged(file=FileIdentity((1,))), Check(TRIGGER_CHECK, FileProbe("/in"), 200, rise=1, fall=1)
     done(staged.machine.state, PutJob(definition(trigger=ProbeTrigger(check))))
     staged.health.after_turn(1)
@@ -229,4 +226,4 @@ async def test_a_report_names_its_file_from_level_7_on(monkeypatch: pytest.Monke
     await staged.until({"a": False})
     await staged.health.close()
     files = [each.reports[0].file for each in staged.reported]
-    assert files == ([FileIdentity((1,)), FileIdentity((2, 1))] if level == 7 else [None, None])
+    assert files == [FileIdentity((1,)), FileIdentity((2, 1))]

@@ -1,5 +1,7 @@
 """The import of an application declares the default limit of its parts, and leaves the definition as it is."""
 
+from dataclasses import replace
+
 from peercron.node.jobs_from_modules import import_command
 from peercron.node.module_documents import read_module, without_refused
 from tests.core.builders import cluster, done, job

@@ -44,7 +44,6 @@ TESTS: Final = {
         "core/queries/flows/test_step_results.py::test_a_python_step_is_asked_for_any_value_from_level_7_on",
         "core/queries/flows/test_step_results.py::test_a_step_by_hand_misses_only_an_object_from_level_7_on",
         "testing/test_steps_like_calls.py::test_a_call_leaves_a_number_for_its_flow_from_level_7_on",
-        "node/test_health_checks.py::test_a_report_names_its_file_from_level_7_on",
     ),
 }
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands.jobs import PutJob
 from peercron.core.model.policies import Move
 from peercron.views.slot_changes import DAYS_NAMED, notes_on_slots
-from tests.core.apply.flows.nightly_cluster import NightlyCluster, scheduled
+from tests.core.apply.flows.nightly_cluster import scheduled
 from tests.core.builders import job
 from tests.core.schedule.test_moves import at, cluster_at, moving
 
@@ -73,9 +72,6 @@ def test_many_days_are_counted():
     assert found[DAYS_NAMED:] == ["the slots of 4 more days change within a month"]
 
 
-def test_a_zone_that_this_node_lacks_and_an_older_level_have_no_notes():
+def test_a_zone_that_this_node_lacks_has_no_notes():
     cluster = cluster_at("2027-02-08T00:00", moving("0 9 * * *", None, timezone="Mars/Olympus"))
     assert notes(cluster, rules=("mon",)) == []
-    older = NightlyCluster(None, level=4)
-    older.must(PutJob(scheduled("job", "0 9 * * *")))
-    assert notes(older, scheduled("job", "0 8 * * *")) == []

@@ -56,7 +56,7 @@ def set_disk(monkeypatch, *, free_blocks=1 << 20, free_inodes=50_000, blocks=1 <
 
 async def test_a_full_disk_has_a_problem_of_its_own(site, watcher, monkeypatch):
     set_disk(monkeypatch, free_blocks=0)
-    assert await look(watcher, site) == problems
+    assert await look(watcher, site) == ["disk_full n1", "disk n1"]
     set_disk(monkeypatch)
     assert await look(watcher, site) == []
 
