@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import ast
-import importlib
-import pkgutil
 import re
 import typing
 from collections.abc import Iterator
@@ -13,23 +11,13 @@ from typing import Any
 
 from peercron.formats import api
 from peercron.formats.api import routes
-from peercron.formats.api.endpoint import Endpoint, NotJson
+from peercron.formats.api.endpoint import NotJson
+from tests.style.write_routes import endpoints, modules
 
 PRODUCT = Path(api.__file__).parents[2]
 CALLERS = ("cli", "client", "contrib", "embedded", "jobs")
 #: A path at the beginning of a text, or after a method.
 PATH = re.compile(r"([A-Z]+ )?/(v1|livez|readyz)\b")
-
-
-def modules() -> dict[str, Any]:
-    names = [each.name for each in pkgutil.iter_modules(api.__path__)]
-    return {name: importlib.import_module(f"{api.__name__}.{name}") for name in names}
-
-
-def endpoints() -> dict[str, Endpoint[Any, Any]]:
-    """Return each endpoint under the name that its route would have."""
-    found = [each for module in modules().values() for each in vars(module).values() if isinstance(each, Endpoint)]
-    return {re.sub("(?=[A-Z])", "_", each.id).upper(): each for each in found}
 
 
 def nodes_of_callers(word: str) -> Iterator[tuple[str, ast.AST]]:
@@ -55,7 +43,7 @@ def test_each_route_belongs_to_the_endpoint_of_its_name_and_has_its_response() -
     for name, route in vars(routes).items():
         if isinstance(route, routes.Route):
             endpoint = declared[name]
-            assert route == (endpoint.method, endpoint.path)
+            assert route == (endpoint.method, endpoint.template), "run python -m tests.style.write_routes"
             hint = eval(routes.__annotations__[name], names)
             assert typing.get_args(hint) == (Any if endpoint.returns is NotJson else endpoint.returns,), name
 

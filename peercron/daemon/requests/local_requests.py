@@ -29,8 +29,7 @@ from peercron.daemon.requests.token_sync import TokenSync
 from peercron.errors import PeercronError, Refused
 from peercron.first_use import lazy_pattern
 from peercron.formats.api.caller_headers import MINIMAL
-from peercron.formats.api.endpoint import Endpoint
-from peercron.formats.api.routes import PATH_PARAMETER
+from peercron.formats.api.endpoint import PATH_PARAMETER, Endpoint
 from peercron.formats.json_encoding import encode_json
 from peercron.node.commit import TIMEOUT_S, propose, wait_applied
 from peercron.node.port import NodePort

@@ -4,7 +4,6 @@ from typing import Annotated, Final, NotRequired, TypedDict
 
 from peercron.core.model.alerts import ChannelKind, ProblemKind
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import Count, DurationOrSeconds, Instant, JsonObject, ValueOf, must_be, parsed_by
 from peercron.formats.api.repairs import RepairView, Wording
@@ -195,9 +194,9 @@ class ChannelTested(TypedDict):
     answer: str
 
 
-_CHANNEL: Final = routes.DELETE_CHANNEL.path
+_CHANNEL: Final = "/v1/channels/{name}"
 LIST_ALERTS: Final = Endpoint[NoQuery, AlertList](
-    "listAlerts", *routes.LIST_ALERTS, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listAlerts", "GET", "/v1/alerts", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 SILENCE: Final = Endpoint[SilenceBody, SilenceSet](
     "silenceAlerts", "POST", "/v1/alerts:silence", Scope.RUN, Access.BODY
@@ -206,12 +205,14 @@ ROUTE: Final = Endpoint[ChannelNamesBody, ChannelNames](
     "routeAlerts", "PUT", "/v1/alerts/cluster", Scope.ADMIN, Access.CLUSTER
 )
 LIST_CHANNELS: Final = Endpoint[NoQuery, ChannelList](
-    "listChannels", *routes.LIST_CHANNELS, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listChannels", "GET", "/v1/channels", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 PUT_CHANNEL: Final = Endpoint[ChannelBody, ChannelView](
     "setChannel", "PUT", _CHANNEL, Scope.ADMIN, Access.CLUSTER, headers=("If-Match", "If-None-Match")
 )
 DELETE_CHANNEL: Final = Endpoint[NoQuery, ChannelDeleted](
-    "deleteChannel", *routes.DELETE_CHANNEL, Scope.ADMIN, Access.CLUSTER
+    "deleteChannel", "DELETE", _CHANNEL, Scope.ADMIN, Access.CLUSTER
 )
-TEST_CHANNEL: Final = Endpoint[NoQuery, ChannelTested]("testChannel", *routes.TEST_CHANNEL, Scope.ADMIN, Access.CLUSTER)
+TEST_CHANNEL: Final = Endpoint[NoQuery, ChannelTested](
+    "testChannel", "POST", f"{_CHANNEL}:test", Scope.ADMIN, Access.CLUSTER
+)

@@ -6,7 +6,6 @@ from msgspec import Meta
 
 from peercron.core.model.application_jobs import ClaimOutcome, Timing
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, Reads
 from peercron.formats.api.field_types import Count, JsonObject, LeaseDuration, Number, Query, ValueOf, must_be
 
@@ -188,17 +187,20 @@ class Finished(TypedDict):
     run: str
 
 
+_JOBS = "/v1/application-jobs"
 OPEN: Final = Endpoint[SchedulerBody, SchedulerOpened](
-    "openScheduler", *routes.OPEN_SCHEDULER, Scope.JOBS, Access.BODY, status=201
+    "openScheduler", "POST", "/v1/schedulers", Scope.JOBS, Access.BODY, status=201
 )
 CHANGES: Final = Endpoint[ChangesQuery, Changes](
-    "listApplicationJobs", *routes.LIST_APPLICATION_JOBS, Scope.READ, Access.BODY, reads=Reads.ONCE
+    "listApplicationJobs", "GET", _JOBS, Scope.READ, Access.BODY, reads=Reads.ONCE
 )
 DECLARE: Final = Endpoint[DeclareBody, Declared](
-    "declareApplicationJob", *routes.DECLARE_APPLICATION_JOB, Scope.JOBS, Access.BODY, extra_errors=(404,)
+    "declareApplicationJob", "POST", f"{_JOBS}:declare", Scope.JOBS, Access.BODY, extra_errors=(404,)
 )
 WITHDRAW: Final = Endpoint[WithdrawBody, Declared](
-    "withdrawApplicationJob", *routes.WITHDRAW_APPLICATION_JOB, Scope.JOBS, Access.BODY, extra_errors=(404,)
+    "withdrawApplicationJob", "POST", f"{_JOBS}:withdraw", Scope.JOBS, Access.BODY, extra_errors=(404,)
 )
-CLAIM: Final = Endpoint[ClaimBody, Claimed]("claimRun", *routes.CLAIM_RUN, Scope.JOBS, Access.BODY, extra_errors=(404,))
-FINISH: Final = Endpoint[FinishBody, Finished]("finishClaimedRun", *routes.FINISH_CLAIMED_RUN, Scope.JOBS, Access.BODY)
+CLAIM: Final = Endpoint[ClaimBody, Claimed](
+    "claimRun", "POST", f"{_JOBS}:claim", Scope.JOBS, Access.BODY, extra_errors=(404,)
+)
+FINISH: Final = Endpoint[FinishBody, Finished]("finishClaimedRun", "POST", f"{_JOBS}:finish", Scope.JOBS, Access.BODY)

@@ -3,7 +3,6 @@
 from typing import Final, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import Count, ExpiresIn, JsonObject, LeaseDuration, Number
 from peercron.formats.api.parameters import text
@@ -68,14 +67,17 @@ class ClientList(TypedDict):
     clients: list[Client]
 
 
+_CLIENT = r"/v1/clients/{id:\d{1,15}}"
 _ID: Final = {"id": text("id of a client session")}
 LIST: Final = Endpoint[NoQuery, ClientList](
     "listClients", "GET", "/v1/clients", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
 )
-OPEN: Final = Endpoint[ClientBody, ClientOpened]("openClient", *routes.OPEN_CLIENT, Scope.DATA, Access.BODY, status=201)
+OPEN: Final = Endpoint[ClientBody, ClientOpened](
+    "openClient", "POST", "/v1/clients", Scope.DATA, Access.BODY, status=201
+)
 RENEW: Final = Endpoint[NoFields, ClientRenewed](
-    "renewClient", *routes.RENEW_CLIENT, Scope.DATA, Access.ID, path_parameters=_ID
+    "renewClient", "POST", f"{_CLIENT}:renew", Scope.DATA, Access.ID, path_parameters=_ID
 )
 CLOSE: Final = Endpoint[NoQuery, ClientClosed](
-    "closeClient", *routes.CLOSE_CLIENT, Scope.DATA, Access.ID, path_parameters=_ID
+    "closeClient", "DELETE", _CLIENT, Scope.DATA, Access.ID, path_parameters=_ID
 )

@@ -3,7 +3,6 @@
 from typing import Final, Literal, NotRequired, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import JSON, TEXT, Access, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import Count, DurationOrSeconds, InputInstant, Instant, JsonObject, Query, ValueOf
 from peercron.formats.api.members import MemberView
@@ -148,7 +147,7 @@ class ClusterPauseBody(JsonObject):
 
 
 STATUS: Final = Endpoint[NoQuery, Status](
-    "getStatus", *routes.GET_STATUS, Scope.READ, Access.LIST, reads=Reads.ONCE, missing_errors=(503,)
+    "getStatus", "GET", "/v1/status", Scope.READ, Access.LIST, reads=Reads.ONCE, missing_errors=(503,)
 )
 PAUSE: Final = Endpoint[ClusterPauseBody, Status](
     "pauseCluster", "POST", "/v1/cluster:pause", Scope.ADMIN, Access.CLUSTER
@@ -157,11 +156,12 @@ RESUME: Final = Endpoint[NoFields, Status]("resumeCluster", "POST", "/v1/cluster
 DIGEST: Final = Endpoint[NoQuery, Digest](
     "getDigest", "GET", "/v1/digest", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
 )
-LIVE: Final = Endpoint[CheckQuery, NotJson]("isAlive", *routes.IS_ALIVE, None, Access.OPEN, responses=_CHECK)
-READY: Final = Endpoint[CheckQuery, NotJson]("isReady", *routes.IS_READY, None, Access.OPEN, responses=_CHECK)
+LIVE: Final = Endpoint[CheckQuery, NotJson]("isAlive", "GET", "/livez", None, Access.OPEN, responses=_CHECK)
+READY: Final = Endpoint[CheckQuery, NotJson]("isReady", "GET", "/readyz", None, Access.OPEN, responses=_CHECK)
 AUTHORITY: Final = Endpoint[NoQuery, NotJson](
     "getAuthority",
-    *routes.GET_AUTHORITY,
+    "GET",
+    "/v1/authority",
     None,
     Access.OPEN,
     responses={200: Content(kinds={PLAIN: TEXT})},
@@ -176,7 +176,7 @@ METRICS: Final = Endpoint[NoQuery, NotJson](
     responses={200: Content(kinds={PLAIN: TEXT, "application/openmetrics-text": TEXT})},
 )
 DOCTOR: Final = Endpoint[DoctorQuery, Diagnosis](
-    "diagnose", *routes.DIAGNOSE, Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
+    "diagnose", "GET", "/v1/doctor", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
 )
 DESCRIBE: Final = Endpoint[NoQuery, NotJson](
     "describe",

@@ -9,9 +9,8 @@ from functools import cached_property
 from typing import Any, Final, Generic, TypeVar, get_args
 
 from peercron.core.model.tokens import Scope
-from peercron.first_use import dataclass
+from peercron.first_use import dataclass, lazy_pattern
 from peercron.formats.api.field_types import JsonObject, Query
-from peercron.formats.api.routes import template_of
 
 In = TypeVar("In", bound=JsonObject | Query)
 Out = TypeVar("Out")
@@ -21,6 +20,8 @@ JSON: Final = "application/json"
 TEXT: Final[Mapping[str, Any]] = {"type": "string"}
 #: Schema of any JSON, or of bytes. OpenAPI describes both by an empty schema.
 ANYTHING: Final[Mapping[str, Any]] = {}
+#: A parameter in a path: {name} or {name:pattern}. The pattern may contain braces.
+PATH_PARAMETER: Final = lazy_pattern(r"\{(\w+)(?::((?:[^{}]|\{[^{}]*\})+))?\}")
 
 
 class NoQuery(Query):
@@ -107,7 +108,7 @@ class Endpoint(Generic[In, Out]):
 
     Args:
         id: the operationId in the OpenAPI document.
-        method: HTTP method. If `routes` has the route, `*routes.NAME` gives the method and the path.
+        method: HTTP method.
         path: path with parameters like {name} or {name:pattern}.
         scope: the scope that an access token needs. None: no token is needed, or the handler checks access itself.
         access: how the route treats a caller that has this scope only in some namespaces.
@@ -154,4 +155,4 @@ class Endpoint(Generic[In, Out]):
     @cached_property
     def template(self) -> str:
         """The path without the patterns of its parameters, as OpenAPI and the metrics write it."""
-        return template_of(self.path)
+        return PATH_PARAMETER.sub(r"{\1}", self.path)

@@ -7,7 +7,6 @@ from msgspec import Meta
 
 from peercron.core.model.event_log import AUDIT, KINDS
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Content, Endpoint, NotJson, Reads
 from peercron.formats.api.field_types import Query, parsed_by
 from peercron.formats.api.history import Since
@@ -58,7 +57,8 @@ class EventQuery(Query):
 
 FOLLOW: Final = Endpoint[EventQuery, NotJson](
     "followEvents",
-    *routes.FOLLOW_EVENTS,
+    "GET",
+    "/v1/events",
     Scope.READ,
     Access.LIST,
     reads=Reads.ONCE,

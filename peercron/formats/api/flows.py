@@ -7,7 +7,6 @@ from msgspec import Meta
 
 from peercron.core.model.flow_states import FlowState, StepState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Content, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Query, ValueOf
 from peercron.formats.api.parameters import After, Limit, QueryInstant, text
@@ -192,14 +191,14 @@ class FlowsQuery(Query):
 
 #: The response to a change of a flow. It is a FlowId if the flow was dropped because its job had been deleted.
 ChangedFlow = FlowView | FlowId
-_FLOW: Final = routes.GET_FLOW.path
+_FLOW: Final = "/v1/flows/{id:[^:]+}"
 _ID: Final = {"id": text("id of a flow; its slash may be sent as / or as %2F", minLength=1)}
 
 LIST: Final = Endpoint[FlowsQuery, FlowList](
-    "listFlows", *routes.LIST_FLOWS, Scope.READ, Access.LIST, reads=Reads.BLOCKING
+    "listFlows", "GET", "/v1/flows", Scope.READ, Access.LIST, reads=Reads.BLOCKING
 )
 GET: Final = Endpoint[NoQuery, FlowView](
-    "getFlow", *routes.GET_FLOW, Scope.READ, Access.ID, reads=Reads.BLOCKING, path_parameters=_ID
+    "getFlow", "GET", _FLOW, Scope.READ, Access.ID, reads=Reads.BLOCKING, path_parameters=_ID
 )
 COMPARE: Final = Endpoint[NoQuery, FlowComparison](
     "compareFlow", "GET", f"{_FLOW}:compare", Scope.READ, Access.ID, reads=Reads.ONCE, path_parameters=_ID

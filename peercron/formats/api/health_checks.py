@@ -3,7 +3,6 @@
 from typing import Final, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, Reads
 from peercron.formats.api.field_types import Instant, Key, Query
 from peercron.formats.api.parameters import OnlyJob
@@ -53,9 +52,9 @@ class OneJobQuery(Query):
 
 
 LIST: Final = Endpoint[OneJobQuery, HealthList](
-    "listHealth", *routes.LIST_HEALTH, Scope.READ, Access.LIST, reads=Reads.BLOCKING, extra_errors=(404,)
+    "listHealth", "GET", "/v1/health", Scope.READ, Access.LIST, reads=Reads.BLOCKING, extra_errors=(404,)
 )
 #: This route is declared here to keep its OpenAPI tag: generated clients group methods by tag.
 LIST_SLICES: Final = Endpoint[OneJobQuery, Slices](
-    "listSlices", *routes.LIST_SLICES, Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
+    "listSlices", "GET", "/v1/slices", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
 )

@@ -8,7 +8,6 @@ from msgspec import Meta
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, Reads
 from peercron.formats.api.field_types import Count, Instant, Key, Query, ValueOf, parsed_by
 from peercron.formats.api.jobs import JOB
@@ -491,7 +490,7 @@ class ReportQuery(Query):
 
 
 LIST: Final = Endpoint[HistoryQuery, History](
-    "listHistory", *routes.LIST_HISTORY, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listHistory", "GET", "/v1/history", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 COPY: Final = Endpoint[CopyQuery, HistoryCopy](
     "copyHistory", "GET", "/v1/history/rows", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
@@ -500,11 +499,12 @@ COPY_AUDIT: Final = Endpoint[AuditCopyQuery, AuditCopy](
     "copyAuditLog", "GET", "/v1/history/audit", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
 SEARCH_LOGS: Final = Endpoint[SearchQuery, FoundLines](
-    "searchLogs", *routes.SEARCH_LOGS, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "searchLogs", "GET", "/v1/logs", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 WEEKS: Final = Endpoint[WeeksQuery, JobHistory](
     "getJobHistory",
-    *routes.GET_JOB_HISTORY,
+    "GET",
+    f"{JOB}/history",
     Scope.READ,
     Access.PATH,
     reads=Reads.ONCE,
@@ -520,8 +520,8 @@ DURATIONS: Final = Endpoint[ReportQuery, JobDurations](
     path_parameters={"name": OF_JOB},
 )
 EXPLAIN_SLOT: Final = Endpoint[SlotQuery, SlotExplanation](
-    "explainSlot", *routes.EXPLAIN_SLOT, Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
+    "explainSlot", "GET", f"{JOB}/slot", Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
 )
 REPORT: Final = Endpoint[ReportQuery, Report](
-    "getReport", *routes.GET_REPORT, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "getReport", "GET", "/v1/report", Scope.READ, Access.LIST, reads=Reads.ONCE
 )

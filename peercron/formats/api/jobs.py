@@ -9,7 +9,6 @@ from peercron.core.limits import LEDGER_KEPT_PER_JOB, LIVE_RUNS_PER_JOB_MAX
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import RunState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import JSON, TEXT, Access, Content, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import (
     Count,
@@ -393,16 +392,17 @@ _REPORT: Final = {"schedule": "0 2 * * *", "command": ["python3", "/srv/report.p
 TOML: Final = "application/toml"
 MERGE_PATCH: Final = "application/merge-patch+json"
 #: Path of one job. A name cannot contain a colon, because a colon begins an action such as `:run`.
-JOB: Final = routes.GET_JOB.path
+JOB: Final = "/v1/jobs/{name:[^/:]+}"
 _NAME: Final = {"name": OF_JOB}
 _REVISION: Final = ("If-Match", "If-None-Match")
 _WITH_ETAG: Final = Content(JobView, headers=("ETag",))
 _CREATED: Final = Content(JobView, headers=("ETag", "Location"))
 
-LIST: Final = Endpoint[JobsQuery, JobList]("listJobs", *routes.LIST_JOBS, Scope.READ, Access.LIST, reads=Reads.BLOCKING)
+LIST: Final = Endpoint[JobsQuery, JobList]("listJobs", "GET", "/v1/jobs", Scope.READ, Access.LIST, reads=Reads.BLOCKING)
 CREATE: Final = Endpoint[NoQuery, JobView](
     "createJob",
-    *routes.CREATE_JOB,
+    "POST",
+    "/v1/jobs",
     Scope.JOBS,
     Access.BODY,
     responses={201: _CREATED},
@@ -411,7 +411,8 @@ CREATE: Final = Endpoint[NoQuery, JobView](
 )
 GET: Final = Endpoint[NoQuery, JobView](
     "getJob",
-    *routes.GET_JOB,
+    "GET",
+    JOB,
     Scope.READ,
     Access.PATH,
     reads=Reads.BLOCKING,
@@ -420,7 +421,8 @@ GET: Final = Endpoint[NoQuery, JobView](
 )
 PUT: Final = Endpoint[PutJobQuery, JobView](
     "putJob",
-    *routes.PUT_JOB,
+    "PUT",
+    JOB,
     Scope.JOBS,
     Access.PATH,
     responses={200: _WITH_ETAG, 201: _CREATED},
@@ -441,7 +443,8 @@ PATCH: Final = Endpoint[NoQuery, JobView](
 )
 MOVE: Final = Endpoint[NoQuery, JobView](
     "moveJob",
-    *routes.MOVE_JOB,
+    "POST",
+    f"{JOB}:move",
     Scope.JOBS,
     Access.PATH,
     responses={200: _CREATED},
@@ -450,16 +453,16 @@ MOVE: Final = Endpoint[NoQuery, JobView](
     path_parameters=_NAME,
 )
 DELETE: Final = Endpoint[NoQuery, JobDeleted](
-    "deleteJob", *routes.DELETE_JOB, Scope.JOBS, Access.PATH, headers=_REVISION, path_parameters=_NAME
+    "deleteJob", "DELETE", JOB, Scope.JOBS, Access.PATH, headers=_REVISION, path_parameters=_NAME
 )
 RUN: Final = Endpoint[RunBody, StartedRun](
-    "runJob", *routes.RUN_JOB, Scope.RUN, Access.PATH, status=202, path_parameters=_NAME
+    "runJob", "POST", f"{JOB}:run", Scope.RUN, Access.PATH, status=202, path_parameters=_NAME
 )
 PAUSE: Final = Endpoint[PauseBody, JobView](
-    "pauseJob", *routes.PAUSE_JOB, Scope.RUN, Access.PATH, path_parameters=_NAME
+    "pauseJob", "POST", f"{JOB}:pause", Scope.RUN, Access.PATH, path_parameters=_NAME
 )
 RESUME: Final = Endpoint[NoFields, JobView](
-    "resumeJob", *routes.RESUME_JOB, Scope.RUN, Access.PATH, path_parameters=_NAME
+    "resumeJob", "POST", f"{JOB}:resume", Scope.RUN, Access.PATH, path_parameters=_NAME
 )
 FAIL_BACK: Final = Endpoint[NoFields, JobView](
     "failBackJob", "POST", f"{JOB}:failback", Scope.RUN, Access.PATH, path_parameters=_NAME
@@ -475,7 +478,8 @@ BACKFILL: Final = Endpoint[BackfillBody, Backfilled](
 )
 NEXT_SLOTS: Final = Endpoint[NextSlotsQuery, Slots](
     "listNextSlots",
-    *routes.LIST_NEXT_SLOTS,
+    "GET",
+    f"{JOB}/next",
     Scope.READ,
     Access.PATH,
     reads=Reads.ONCE,
@@ -483,11 +487,11 @@ NEXT_SLOTS: Final = Endpoint[NextSlotsQuery, Slots](
     path_parameters=_NAME,
 )
 LIST_RUNS: Final = Endpoint[RunsOfJobQuery, RunList](
-    "listRunsOfJob", *routes.LIST_RUNS_OF_JOB, Scope.READ, Access.PATH, reads=Reads.BLOCKING, path_parameters=_NAME
+    "listRunsOfJob", "GET", f"{JOB}/runs", Scope.READ, Access.PATH, reads=Reads.BLOCKING, path_parameters=_NAME
 )
 READ_LEDGER: Final = Endpoint[LedgerQuery, Ledger](
-    "readLedger", *routes.READ_LEDGER, Scope.READ, Access.PATH, reads=Reads.BLOCKING, path_parameters=_NAME
+    "readLedger", "GET", f"{JOB}/ledger", Scope.READ, Access.PATH, reads=Reads.BLOCKING, path_parameters=_NAME
 )
 EXPLAIN: Final = Endpoint[NoQuery, Explanation](
-    "explainJob", *routes.EXPLAIN_JOB, Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters=_NAME
+    "explainJob", "GET", f"{JOB}/explain", Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters=_NAME
 )

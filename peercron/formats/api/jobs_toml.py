@@ -7,7 +7,6 @@ from msgspec import Meta
 
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.zones import zone_named
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import JSON, TEXT, Access, Content, Endpoint, NotJson, Reads
 from peercron.formats.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Number, Query, parsed_by
 from peercron.formats.api.jobs import TOML as TOML
@@ -223,14 +222,15 @@ _FILE: Final = Content(
 )
 
 PLAN: Final = Endpoint[PlanQuery, Plan](
-    "planJobs", *routes.PLAN_JOBS, Scope.READ, Access.BODY, reads=Reads.ONCE, body=_FILE
+    "planJobs", "POST", "/v1/plan", Scope.READ, Access.BODY, reads=Reads.ONCE, body=_FILE
 )
 APPLY: Final = Endpoint[PruneQuery, Applied](
-    "applyJobs", *routes.APPLY_JOBS, Scope.JOBS, Access.BODY, reads=Reads.ONCE, body=_FILE
+    "applyJobs", "POST", "/v1/apply", Scope.JOBS, Access.BODY, reads=Reads.ONCE, body=_FILE
 )
 EXPORT: Final = Endpoint[ExportQuery, NotJson](
     "exportJobs",
-    *routes.EXPORT_JOBS,
+    "GET",
+    "/v1/export",
     Scope.READ,
     Access.LIST,
     reads=Reads.ONCE,

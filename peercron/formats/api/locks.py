@@ -8,7 +8,6 @@ from msgspec import Meta
 from peercron.core.limits import LOCK_DELAY_MS, LOCK_DELAY_MS_MAX, OWNER_LENGTH_MAX, PERMITS_MAX
 from peercron.core.model.locks import LockKind
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import (
     IN_NAMESPACE,
@@ -193,11 +192,11 @@ def _default_ttl(schema: dict[str, Any]) -> None:
 
 
 REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {"AcquireBody": _default_ttl}
-_LOCK: Final = routes.GET_LOCK.path
+_LOCK = "/v1/locks/{namespace}/{name:[^/:]+}"
 LIST: Final = Endpoint[LocksQuery, LockList](
-    "listLocks", *routes.LIST_LOCKS, Scope.READ, Access.LIST, reads=Reads.BLOCKING
+    "listLocks", "GET", "/v1/locks", Scope.READ, Access.LIST, reads=Reads.BLOCKING
 )
-GET: Final = Endpoint[NoQuery, LockView]("getLock", *routes.GET_LOCK, Scope.READ, Access.PATH, reads=Reads.BLOCKING)
+GET: Final = Endpoint[NoQuery, LockView]("getLock", "GET", _LOCK, Scope.READ, Access.PATH, reads=Reads.BLOCKING)
 ACQUIRE: Final = Endpoint[AcquireBody, Granted](
     "acquireLock",
     "POST",

@@ -6,7 +6,6 @@ from msgspec import Meta
 
 from peercron.core.model.members import Role
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Content, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import NAME, Count, Instant, JsonObject, ValueOf, must_be, parsed_by
 from peercron.formats.api.parameters import text
@@ -205,8 +204,9 @@ class Leader(TypedDict):
 _MEMBER: Final = {"name": text("name, id or address of a member", minLength=1)}
 #: Path of one member. `name` can be an address, so it may contain a colon. The pattern excludes the endings of actions,
 #: because those paths belong to other routes.
+_PATH: Final = "/v1/members/{name:[^/]+(?<!:drain)(?<!:undrain)(?<!:confirm-down)(?<!:hand-over)}"
 LIST: Final = Endpoint[NoQuery, MemberList](
-    "listMembers", *routes.LIST_MEMBERS, Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+    "listMembers", "GET", "/v1/members", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
 )
 ADD: Final = Endpoint[InviteBody, MemberView | Invited](
     "addMember",
@@ -217,7 +217,7 @@ ADD: Final = Endpoint[InviteBody, MemberView | Invited](
     responses={200: Content(MemberView | Invited), 201: Content(Invited)},
 )
 REMOVE: Final = Endpoint[NoQuery, MemberRemoved | Uninvited](
-    "removeMember", *routes.REMOVE_MEMBER, Scope.ADMIN, Access.CLUSTER, path_parameters=_MEMBER
+    "removeMember", "DELETE", _PATH, Scope.ADMIN, Access.CLUSTER, path_parameters=_MEMBER
 )
 DRAIN: Final = Endpoint[NoQuery, MemberView](
     "drainMember", "POST", "/v1/members/{name}:drain", Scope.ADMIN, Access.CLUSTER, path_parameters=_MEMBER
@@ -232,5 +232,5 @@ CONFIRM_DOWN: Final = Endpoint[NoQuery, ConfirmedDown](
     "confirmMemberDown", "POST", "/v1/members/{name}:confirm-down", Scope.ADMIN, Access.CLUSTER, path_parameters=_MEMBER
 )
 TRANSFER: Final = Endpoint[TransferBody, Leader](
-    "transferLeadership", *routes.TRANSFER_LEADERSHIP, Scope.ADMIN, Access.CLUSTER, extra_errors=(404,)
+    "transferLeadership", "POST", "/v1/leader:transfer", Scope.ADMIN, Access.CLUSTER, extra_errors=(404,)
 )

@@ -6,7 +6,6 @@ from msgspec import Meta
 
 from peercron.core.limits import NAMESPACE_ENTRIES_MAX
 from peercron.core.model.tokens import NAMESPACE_SCOPES, Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import NAME, JsonObject, Query, must_be
 
@@ -83,14 +82,14 @@ class NamespaceDeleted(TypedDict):
     notes: NotRequired[list[str]]
 
 
-_ONE: Final = routes.DELETE_NAMESPACE.path
+_ONE: Final = "/v1/namespaces/{namespace}"
 LIST: Final = Endpoint[NoQuery, NamespaceSettingsList](
-    "listNamespaceSettings", *routes.LIST_NAMESPACE_SETTINGS, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listNamespaceSettings", "GET", "/v1/namespaces", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 GET: Final = Endpoint[NoQuery, NamespaceSettings](
     "getNamespace", "GET", _ONE, Scope.READ, Access.PATH, reads=Reads.ONCE
 )
 PUT: Final = Endpoint[NamespaceBody, NamespaceSettings]("putNamespace", "PUT", _ONE, Scope.ADMIN, Access.CLUSTER)
 DELETE: Final = Endpoint[DeleteNamespaceQuery, NamespaceDeleted](
-    "deleteNamespace", *routes.DELETE_NAMESPACE, Scope.ADMIN, Access.CLUSTER
+    "deleteNamespace", "DELETE", _ONE, Scope.ADMIN, Access.CLUSTER
 )

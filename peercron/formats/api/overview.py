@@ -9,7 +9,6 @@ from peercron.core.limits import JOBS_MAX, RUNS_KEPT_PER_JOB
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.cluster import Status
 from peercron.formats.api.endpoint import Access, Content, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import Count, Instant, Key, Number, Query, ValueOf, parsed_by
@@ -414,10 +413,10 @@ def polled(response: type) -> dict[str, Any]:
 
 
 OVERVIEW: Final = Endpoint[OverviewQuery, Overview](
-    "getOverview", *routes.GET_OVERVIEW, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "getOverview", "GET", "/v1/overview", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 JOB_SUMMARIES: Final = Endpoint[SummariesQuery, JobSummaries](
-    "listJobSummaries", *routes.LIST_JOB_SUMMARIES, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listJobSummaries", "GET", "/v1/overview/jobs", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 JOBS_BY_NAMESPACE: Final = Endpoint[NamespacesQuery, JobsByNamespace](
     "listJobsByNamespace", "GET", "/v1/overview/namespaces", Scope.READ, Access.LIST, **polled(JobsByNamespace)
@@ -426,7 +425,7 @@ NAVIGATION: Final = Endpoint[NoQuery, Navigation](
     "getNavigation", "GET", "/v1/overview/navigation", Scope.READ, Access.LIST, **polled(Navigation)
 )
 UPCOMING_SLOTS: Final = Endpoint[UpcomingQuery, UpcomingSlots](
-    "listUpcomingSlots", *routes.LIST_UPCOMING_SLOTS, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listUpcomingSlots", "GET", "/v1/overview/slots", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 
 

@@ -8,7 +8,6 @@ from peercron.core.limits import CALENDAR_RULES_MAX, POOL_SIZE_MAX
 from peercron.core.model.rates import parse_rate
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.calendars import WEEKDAYS
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import DATE, MONTH_DAY, Count, JsonObject, must_be, parsed_by
 
@@ -112,16 +111,16 @@ class RowDeleted(TypedDict):
 
 
 _EXISTENCE: Final = ("If-Match", "If-None-Match")
-_POOL: Final = routes.DELETE_POOL.path
+_POOL: Final = "/v1/pools/{name}"
 LIST_POOLS: Final = Endpoint[NoQuery, PoolList](
-    "listPools", *routes.LIST_POOLS, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listPools", "GET", "/v1/pools", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 GET_POOL: Final = Endpoint[NoQuery, Pool]("getPool", "GET", _POOL, Scope.READ, Access.RESOURCE, reads=Reads.ONCE)
 PUT_POOL: Final = Endpoint[PoolBody, Pool]("putPool", "PUT", _POOL, Scope.JOBS, Access.RESOURCE, headers=_EXISTENCE)
-DELETE_POOL: Final = Endpoint[NoQuery, RowDeleted]("deletePool", *routes.DELETE_POOL, Scope.JOBS, Access.RESOURCE)
-_CALENDAR: Final = routes.DELETE_CALENDAR.path
+DELETE_POOL: Final = Endpoint[NoQuery, RowDeleted]("deletePool", "DELETE", _POOL, Scope.JOBS, Access.RESOURCE)
+_CALENDAR: Final = "/v1/calendars/{name}"
 LIST_CALENDARS: Final = Endpoint[NoQuery, CalendarList](
-    "listCalendars", *routes.LIST_CALENDARS, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listCalendars", "GET", "/v1/calendars", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 GET_CALENDAR: Final = Endpoint[NoQuery, Calendar](
     "getCalendar", "GET", _CALENDAR, Scope.READ, Access.RESOURCE, reads=Reads.ONCE
@@ -130,5 +129,5 @@ PUT_CALENDAR: Final = Endpoint[CalendarBody, SavedCalendar](
     "putCalendar", "PUT", _CALENDAR, Scope.JOBS, Access.RESOURCE, headers=_EXISTENCE
 )
 DELETE_CALENDAR: Final = Endpoint[NoQuery, RowDeleted](
-    "deleteCalendar", *routes.DELETE_CALENDAR, Scope.JOBS, Access.RESOURCE
+    "deleteCalendar", "DELETE", _CALENDAR, Scope.JOBS, Access.RESOURCE
 )

@@ -5,7 +5,6 @@ from typing import Annotated, Final, NotRequired, TypedDict
 from msgspec import Meta
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint
 from peercron.formats.api.field_types import Count, Instant, Key, Query
 from peercron.formats.api.history import SINCE, MissingTime, RepeatedRuns, Since
@@ -267,7 +266,7 @@ class ActivityQuery(Query):
 
 
 LIST: Final = Endpoint[ProblemsQuery, Problems](
-    "listProblems", *routes.LIST_PROBLEMS, Scope.READ, Access.LIST, **polled(Problems)
+    "listProblems", "GET", "/v1/problems", Scope.READ, Access.LIST, **polled(Problems)
 )
 ACTIVITY: Final = Endpoint[ActivityQuery, Activity](
     "getActivity", "GET", "/v1/overview/activity", Scope.READ, Access.LIST, **polled(Activity)

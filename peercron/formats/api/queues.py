@@ -18,7 +18,6 @@ from peercron.core.limits import (
 )
 from peercron.core.model.call_results import CallStatus
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Content, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import (
     JSON_INTEGER_MAX,
@@ -444,7 +443,7 @@ _QUEUE = "/v1/queues/{namespace}/{name:[^/:]+}"
 _ITEM = f"{_QUEUE}/items/{{id:[0-9]{{1,16}}}}"
 _ID: Final = {"id": text("id of an item")}
 LIST: Final = Endpoint[QueuesQuery, QueueList](
-    "listQueues", *routes.LIST_QUEUES, Scope.READ, Access.LIST, reads=Reads.BLOCKING
+    "listQueues", "GET", "/v1/queues", Scope.READ, Access.LIST, reads=Reads.BLOCKING
 )
 GET: Final = Endpoint[NoQuery, QueueView]("getQueue", "GET", _QUEUE, Scope.READ, Access.PATH, reads=Reads.BLOCKING)
 PUT: Final = Endpoint[QueueBody, QueueView](
@@ -461,25 +460,31 @@ DELETE: Final = Endpoint[NoQuery, QueueDeleted](
 )
 PUT_ITEM: Final = Endpoint[ItemBody, ItemPut](
     "putItem",
-    *routes.PUT_ITEM,
+    "POST",
+    f"{_QUEUE}/items",
     Scope.DATA,
     Access.PATH,
     responses={200: Content(ItemPut), 201: Content(ItemPut)},
     body=Content(ItemBody, example={"payload": {"to": "x"}, "key": "order-17"}),
     headers=("Peercron-Call", "Peercron-Call-Headers", "Peercron-Callee", "Peercron-One-Run", "Peercron-At"),
 )
-CANCEL_ITEM: Final = Endpoint[WaitingItemBody, ItemChanged]("cancelItem", *routes.CANCEL_ITEM, Scope.DATA, Access.PATH)
-RESCHEDULE_ITEM: Final = Endpoint[RescheduleBody, ItemChanged](
-    "rescheduleItem", *routes.RESCHEDULE_ITEM, Scope.DATA, Access.PATH, headers=("Peercron-At",)
+CANCEL_ITEM: Final = Endpoint[WaitingItemBody, ItemChanged](
+    "cancelItem", "POST", f"{_QUEUE}:cancel", Scope.DATA, Access.PATH
 )
-PEEK: Final = Endpoint[PeekQuery, Peeked]("peekItems", *routes.PEEK_ITEMS, Scope.READ, Access.PATH, reads=Reads.ONCE)
+RESCHEDULE_ITEM: Final = Endpoint[RescheduleBody, ItemChanged](
+    "rescheduleItem", "POST", f"{_QUEUE}:reschedule", Scope.DATA, Access.PATH, headers=("Peercron-At",)
+)
+PEEK: Final = Endpoint[PeekQuery, Peeked](
+    "peekItems", "GET", f"{_QUEUE}/items", Scope.READ, Access.PATH, reads=Reads.ONCE
+)
 PURGE: Final = Endpoint[NoQuery, Purged]("purgeItems", "DELETE", f"{_QUEUE}/items", Scope.DATA, Access.PATH)
 GET_ITEM: Final = Endpoint[NoQuery, ItemView](
     "getItem", "GET", _ITEM, Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters=_ID
 )
 GET_CALL: Final = Endpoint[CallQuery, CallView](
     "getCall",
-    *routes.GET_CALL,
+    "GET",
+    f"{_ITEM}/result",
     Scope.READ,
     Access.PATH,
     reads=Reads.ONCE,

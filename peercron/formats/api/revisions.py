@@ -6,7 +6,6 @@ import msgspec
 from msgspec import Meta
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Content, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import JSON_INTEGER_MAX, Count, Instant, JsonObject, Key, Number, Query
 from peercron.formats.api.jobs import JOB, JobDefinition
@@ -121,18 +120,19 @@ class RollbackBody(JsonObject):
 _NAME: Final = {"name": OF_JOB}
 
 LIST: Final = Endpoint[NoQuery, RevisionList](
-    "listRevisions", *routes.LIST_REVISIONS, Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters=_NAME
+    "listRevisions", "GET", f"{JOB}/revisions", Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters=_NAME
 )
 GET: Final = Endpoint[NoQuery, RevisionWithDefinition](
     "getRevision",
-    *routes.GET_REVISION,
+    "GET",
+    f"{JOB}/revisions/{{number}}",
     Scope.READ,
     Access.PATH,
     reads=Reads.ONCE,
     path_parameters=_NAME | {"number": text("number of a revision", pattern="^[1-9][0-9]{0,14}$")},
 )
 COMPARE: Final = Endpoint[CompareQuery, Comparison](
-    "compareRevisions", *routes.COMPARE_REVISIONS, Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters=_NAME
+    "compareRevisions", "GET", f"{JOB}/diff", Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters=_NAME
 )
 ROLL_BACK: Final = Endpoint[RollbackBody, RolledBack](
     "rollBackJob",

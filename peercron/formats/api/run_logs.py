@@ -5,7 +5,6 @@ from typing import Annotated, Final, NotRequired, TypedDict
 from msgspec import Meta
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, Reads
 from peercron.formats.api.field_types import Count, Number, Query, parsed_by
 from peercron.formats.api.history import searched_text
@@ -154,9 +153,11 @@ class MatchesQuery(Query):
     onward: bool = False
 
 
+_LOG: Final = "/v1/runs/{id:[^:]+}/log"
+
 READ_LINES: Final = Endpoint[LinesQuery, LogLines](
-    "readRunLogLines", *routes.READ_RUN_LOG_LINES, Scope.READ, Access.ID, reads=Reads.ONCE, extra_errors=(409,)
+    "readRunLogLines", "GET", f"{_LOG}/lines", Scope.READ, Access.ID, reads=Reads.ONCE, extra_errors=(409,)
 )
 FIND_MATCHES: Final = Endpoint[MatchesQuery, LogMatches](
-    "findRunLogMatches", *routes.FIND_RUN_LOG_MATCHES, Scope.READ, Access.ID, reads=Reads.ONCE, extra_errors=(409,)
+    "findRunLogMatches", "GET", f"{_LOG}/matches", Scope.READ, Access.ID, reads=Reads.ONCE, extra_errors=(409,)
 )

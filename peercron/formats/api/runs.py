@@ -8,7 +8,6 @@ from msgspec import Meta, ValidationError, convert
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import ANYTHING, TEXT, Access, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf, must_be, parsed_by
 from peercron.formats.api.parameters import After, Limit, OnlyJob
@@ -511,20 +510,21 @@ class LogQuery(Query):
 #: The response to a request that starts a run. It is a RunId if the cluster no longer keeps the run, for example after
 #: the client has repeated an old request.
 StartedRun = RunView | RunId
-_RUN: Final = routes.GET_RUN.path
+_RUN: Final = "/v1/runs/{id:[^:]+}"
 #: Old runs are looked up in the node's history. This is the HTTP status if the history cannot be read.
 _UNREADABLE: Final = (409,)
 
-LIST: Final = Endpoint[RunsQuery, RunList]("listRuns", *routes.LIST_RUNS, Scope.READ, Access.LIST, reads=Reads.BLOCKING)
+LIST: Final = Endpoint[RunsQuery, RunList]("listRuns", "GET", "/v1/runs", Scope.READ, Access.LIST, reads=Reads.BLOCKING)
 GET: Final = Endpoint[NoQuery, RunView](
-    "getRun", *routes.GET_RUN, Scope.READ, Access.ID, reads=Reads.BLOCKING, extra_errors=_UNREADABLE
+    "getRun", "GET", _RUN, Scope.READ, Access.ID, reads=Reads.BLOCKING, extra_errors=_UNREADABLE
 )
 LIST_SHARDS: Final = Endpoint[ShardsQuery, ShardList](
-    "listShards", *routes.LIST_SHARDS, Scope.READ, Access.ID, reads=Reads.ONCE
+    "listShards", "GET", f"{_RUN}/shards", Scope.READ, Access.ID, reads=Reads.ONCE
 )
 READ_LOG: Final = Endpoint[LogQuery, NotJson](
     "readRunLog",
-    *routes.READ_RUN_LOG,
+    "GET",
+    f"{_RUN}/log",
     Scope.READ,
     Access.ID,
     reads=Reads.ONCE,
@@ -553,17 +553,18 @@ CHECK_OUTPUTS: Final = Endpoint[OutputsToCheck, OutputsChecked](
 )
 READ_PAYLOAD: Final = Endpoint[NoQuery, NotJson](
     "readRunPayload",
-    *routes.READ_RUN_PAYLOAD,
+    "GET",
+    f"{_RUN}/payload",
     Scope.READ,
     Access.ID,
     reads=Reads.ONCE,
     responses={200: Content(kinds={"application/octet-stream": ANYTHING})},
 )
-CANCEL: Final = Endpoint[NoFields, RunView]("cancelRun", *routes.CANCEL_RUN, Scope.RUN, Access.ID, status=202)
+CANCEL: Final = Endpoint[NoFields, RunView]("cancelRun", "POST", f"{_RUN}:cancel", Scope.RUN, Access.ID, status=202)
 RETRY: Final = Endpoint[RunRetryBody, RunView]("retryRun", "POST", f"{_RUN}:retry", Scope.RUN, Access.ID, status=202)
 REPORT_DEFAULTS: Final = Endpoint[NoQuery, DefaultsTaken](
-    "reportDefaults", *routes.REPORT_DEFAULTS, None, Access.OPEN, body=Content(DefaultsBody), of_run=True
+    "reportDefaults", "POST", f"{_RUN}:defaults", None, Access.OPEN, body=Content(DefaultsBody), of_run=True
 )
 SAVE_CHECKPOINT: Final = Endpoint[NoQuery, CheckpointTaken](
-    "saveCheckpoint", *routes.SAVE_CHECKPOINT, None, Access.OPEN, body=Content(CheckpointBody), of_run=True
+    "saveCheckpoint", "POST", f"{_RUN}:checkpoint", None, Access.OPEN, body=Content(CheckpointBody), of_run=True
 )

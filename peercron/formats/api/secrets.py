@@ -7,7 +7,6 @@ from msgspec import Meta
 
 from peercron.core.limits import SECRET_VALUE_BYTES_MAX
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import Count, Instant, JsonObject, must_be
 
@@ -73,9 +72,9 @@ class SecretDeleted(TypedDict):
     deleted: str
 
 
-_ONE: Final = routes.DELETE_SECRET.path
+_ONE: Final = "/v1/secrets/{namespace}/{name}"
 LIST: Final = Endpoint[NoQuery, SecretList](
-    "listSecrets", *routes.LIST_SECRETS, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listSecrets", "GET", "/v1/secrets", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 PUT: Final = Endpoint[SecretBody, SavedSecret]("putSecret", "PUT", _ONE, Scope.JOBS, Access.PATH)
-DELETE: Final = Endpoint[NoQuery, SecretDeleted]("deleteSecret", *routes.DELETE_SECRET, Scope.JOBS, Access.PATH)
+DELETE: Final = Endpoint[NoQuery, SecretDeleted]("deleteSecret", "DELETE", _ONE, Scope.JOBS, Access.PATH)

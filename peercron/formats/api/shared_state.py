@@ -7,7 +7,6 @@ from msgspec import Meta
 
 from peercron.core.limits import LEASE_FORM, LEASE_MS_MAX, LEASE_MS_MIN, NUMBER_MAX
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import ANYTHING, JSON, TEXT, Access, Content, Endpoint, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import (
     DURATION,
@@ -173,18 +172,19 @@ class PutQuery(Query):
 
 
 #: The pattern has `[\s\S]` instead of `.`, because a key may contain any character, even a line break.
-_KEY: Final = routes.GET_KEY.path
+_KEY = r"/v1/state/{namespace}/{key:[\s\S]+}"
 _LISTED: Final = "Keys. With watch=1: a stream of JSON lines, or of server-sent events if Accept asks for them"
 _REVISION: Final = ("If-Match", "If-None-Match")
 _VALUE: Final = Content(kinds={JSON: ANYTHING, _BYTES: ANYTHING}, headers=("ETag",))
 _WRITTEN: Final = Content(Written, headers=("ETag",))
 _KEYS: Final = Content(kinds={JSON: KeyList, NDJSON: TEXT, SSE: ChangeSent}, embedded=EMBEDDED, description=_LISTED)
 LIST_NAMESPACES: Final = Endpoint[NoQuery, NamespaceList](
-    "listNamespaces", *routes.LIST_NAMESPACES, Scope.READ, Access.LIST, reads=Reads.ONCE
+    "listNamespaces", "GET", "/v1/state", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 LIST: Final = Endpoint[KeysQuery, KeyList](
     "listKeys",
-    *routes.LIST_KEYS,
+    "GET",
+    "/v1/state/{namespace}/",
     Scope.READ,
     Access.PATH,
     reads=Reads.BLOCKING,
@@ -193,11 +193,12 @@ LIST: Final = Endpoint[KeysQuery, KeyList](
     extra_errors=(409, 410),
 )
 GET: Final = Endpoint[NoQuery, NotJson](
-    "getKey", *routes.GET_KEY, Scope.READ, Access.PATH, reads=Reads.ONCE, responses={200: _VALUE}
+    "getKey", "GET", _KEY, Scope.READ, Access.PATH, reads=Reads.ONCE, responses={200: _VALUE}
 )
 PUT: Final = Endpoint[PutQuery, Written](
     "putKey",
-    *routes.PUT_KEY,
+    "PUT",
+    _KEY,
     Scope.DATA,
     Access.PATH,
     responses={200: _WRITTEN},

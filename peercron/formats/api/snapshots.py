@@ -3,7 +3,6 @@
 from typing import Final, NotRequired, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import ANYTHING, Access, Content, Endpoint, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import Count, Instant, Query
 from peercron.formats.api.tokens import TokenView
@@ -150,7 +149,8 @@ TAG: Final = "cluster"
 _FILE: Final = Content(kinds={"application/octet-stream": ANYTHING})
 SAVE: Final = Endpoint[NoQuery, NotJson](
     "saveSnapshot",
-    *routes.SAVE_SNAPSHOT,
+    "GET",
+    "/v1/snapshot",
     Scope.ADMIN,
     Access.CLUSTER,
     reads=Reads.ONCE,
@@ -158,15 +158,16 @@ SAVE: Final = Endpoint[NoQuery, NotJson](
     extra_errors=(429,),
 )
 RESTORE: Final = Endpoint[RestoreQuery, Restored](
-    "restoreSnapshot", *routes.RESTORE_SNAPSHOT, Scope.ADMIN, Access.CLUSTER, body=_FILE, extra_errors=(408,)
+    "restoreSnapshot", "PUT", "/v1/snapshot", Scope.ADMIN, Access.CLUSTER, body=_FILE, extra_errors=(408,)
 )
 PREVIEW_RESTORE: Final = Endpoint[PreviewQuery, RestorePreview](
-    "previewRestore", *routes.PREVIEW_RESTORE, Scope.ADMIN, Access.CLUSTER, body=_FILE, extra_errors=(408,)
+    "previewRestore", "POST", "/v1/snapshot:preview", Scope.ADMIN, Access.CLUSTER, body=_FILE, extra_errors=(408,)
 )
-LIST_BACKUPS: Final = Endpoint[NoQuery, BackupList]("listBackups", *routes.LIST_BACKUPS, Scope.READ, Access.CLUSTER)
+LIST_BACKUPS: Final = Endpoint[NoQuery, BackupList]("listBackups", "GET", "/v1/backups", Scope.READ, Access.CLUSTER)
 GET_BACKUP: Final = Endpoint[BackupQuery, NotJson](
     "getBackup",
-    *routes.GET_BACKUP,
+    "GET",
+    "/v1/backups/{name}",
     Scope.ADMIN,
     Access.CLUSTER,
     responses={200: _FILE},

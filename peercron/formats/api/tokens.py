@@ -7,7 +7,6 @@ from msgspec import Meta
 
 from peercron.core.limits import TOKEN_MS_MAX
 from peercron.core.model.tokens import DIGEST_BYTES, NAMESPACE_SCOPES, SCOPES_FORM, Scope, parse_scopes
-from peercron.formats.api import routes
 from peercron.formats.api.credentials import PIN_PATTERN, TOKEN_PATTERN
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import DURATION, NAME, Instant, JsonObject, Query, must_be, parsed_by
@@ -135,7 +134,7 @@ class RevokeQuery(Query):
 
 
 LIST: Final = Endpoint[NoQuery, TokenList](
-    "listTokens", *routes.LIST_TOKENS, Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "listTokens", "GET", "/v1/tokens", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
 CREATE: Final = Endpoint[AddTokenBody, TokenMade](
     "createToken", "POST", "/v1/tokens", Scope.ADMIN, Access.CLUSTER, status=201

@@ -7,7 +7,6 @@ from msgspec import Meta
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.tokens import Scope
 from peercron.core.names import is_valid_name
-from peercron.formats.api import routes
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import NAME, Count, Instant, JsonObject, Query, must_be
 from peercron.formats.api.members import ConfirmedDown
@@ -225,12 +224,12 @@ class OfflineRemoved(TypedDict):
 
 
 _WORKER: Final = {"name": text("name or id of a worker", minLength=1)}
-_PATH: Final = routes.GET_WORKER.path
+_PATH: Final = "/v1/workers/{name:[^/:]+}"
 LIST: Final = Endpoint[WorkersQuery, WorkerList](
-    "listWorkers", *routes.LIST_WORKERS, Scope.READ, Access.LIST, reads=Reads.BLOCKING
+    "listWorkers", "GET", "/v1/workers", Scope.READ, Access.LIST, reads=Reads.BLOCKING
 )
 GET: Final = Endpoint[NoQuery, WorkerView](
-    "getWorker", *routes.GET_WORKER, Scope.READ, Access.LIST, reads=Reads.BLOCKING, path_parameters=_WORKER
+    "getWorker", "GET", _PATH, Scope.READ, Access.LIST, reads=Reads.BLOCKING, path_parameters=_WORKER
 )
 REMOVE: Final = Endpoint[NoQuery, WorkerRemoved](
     "removeWorker", "DELETE", _PATH, Scope.ADMIN, Access.GROUP, path_parameters=_WORKER
@@ -247,4 +246,6 @@ UNDRAIN: Final = Endpoint[NoQuery, WorkerView](
 CONFIRM_DOWN: Final = Endpoint[NoQuery, ConfirmedDown](
     "confirmWorkerDown", "POST", f"{_PATH}:confirm-down", Scope.ADMIN, Access.CLUSTER, path_parameters=_WORKER
 )
-IMPORT: Final = Endpoint[ImportBody, Imported]("importWorkerJobs", *routes.IMPORT_WORKER_JOBS, Scope.JOBS, Access.BODY)
+IMPORT: Final = Endpoint[ImportBody, Imported](
+    "importWorkerJobs", "POST", "/v1/workers:import", Scope.JOBS, Access.BODY
+)

@@ -15,8 +15,14 @@ from peercron.core.commands.members import OpenSession
 from peercron.core.commands.runs import PlaceRun
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
+from peercron.formats.outputs.frames import END_FRAME, frame_of
+from peercron.formats.outputs.pieces import Piece
 from tests.cli.conftest import Shell
 from tests.reserved_ports import free_port
+
+
+def framed(output: str) -> list[bytes]:
+    return [frame_of(Piece(0, output.encode())), END_FRAME]
 
 
 class _Cluster:
@@ -34,7 +40,7 @@ class _Cluster:
 
     @contextmanager
     def streamed(self, path: str, *_: object) -> Iterator[tuple[dict[str, str], list[bytes]]]:
-        yield {}, [] if path == "/v1/runs/1%2F2/log" else [path.encode() + b"\n"]
+        yield {}, [END_FRAME] if path == "/v1/runs/1%2F2/log" else framed(path + "\n")
 
     def get(self, path: str) -> dict[str, Any]:
         shards = [{"id": f"1/2#{n}", "node": f"n{n}"} for n in range(2)]
@@ -69,7 +75,7 @@ class _RetriedRun(_Cluster):
     @contextmanager
     def streamed(self, path: str, query: Any, *_: object) -> Iterator[tuple[dict[str, str], list[bytes]]]:
         self._run |= {"finished_at": "now", "state": "succeeded", "attempts": [{"n": n} for n in (1, 2, 3)]}
-        yield {}, [f"try {query['attempt']}".encode()]
+        yield {}, framed(f"try {query['attempt']}")
 
     def get(self, path: str) -> dict[str, Any]:
         return dict(self._run)

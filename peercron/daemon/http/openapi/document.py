@@ -24,9 +24,8 @@ from peercron.daemon.http.request_parameters import Route
 from peercron.daemon.requests.errors import title_of
 from peercron.first_use import dataclass
 from peercron.formats import api
-from peercron.formats.api.endpoint import JSON, Content, Endpoint
+from peercron.formats.api.endpoint import JSON, PATH_PARAMETER, Content, Endpoint
 from peercron.formats.api.parameters import PATH
-from peercron.formats.api.routes import PATH_PARAMETER
 from peercron.version import __version__
 
 _MODULES: Final = [import_module(f"{api.__name__}.{found.name}") for found in iter_modules(api.__path__)]
