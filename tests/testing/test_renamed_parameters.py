@@ -160,10 +160,9 @@ def test_a_step_whose_parameter_is_renamed_without_a_reload_fails():
 class ShopOfFile(Shop):
     """No import declares the parameters of `clean`, as with a jobs.toml. It has run once."""
 
-    def __init__(self, signature, level=7):
+    def __init__(self, signature):
         super().__init__(signature)
         self._do(ApplyJobs((self.clean().definition,), parameters=(("default/clean", ()),)))
-        self.state.level = level
         assert self.order() == ""
 
     def clean(self):
@@ -193,8 +192,3 @@ def test_a_step_of_a_file_gets_a_note_if_its_parameter_goes_while_the_flow_waits
 def test_a_step_of_a_file_gets_no_note_if_it_has_lost_no_param(before, after):
     with ShopOfFile(before) as shop:
         assert shop.order(after) == ""
-
-
-def test_at_level_6_a_step_reports_no_parameters():
-    with ShopOfFile("customer=None", level=6) as shop:
-        assert (shop.order("client=None"), shop.clean().signature_names) == ("", ())

@@ -255,12 +255,10 @@ def test_an_element_that_looks_like_the_default_stays_text():
         assert cluster.flow("split").steps["part"].result == {"parts": ["false"]}
 
 
-@pytest.mark.parametrize(("level", "got"), [(6, None), (7, 5)])
-def test_a_call_leaves_a_number_for_its_flow_from_level_7_on(level, got):
+def test_a_call_leaves_a_number_for_its_flow():
     first, seen = job(name="first")(lambda: 5), []
     later = job(name="later", after="first")(lambda ctx: seen.append(ctx.results.get("first")))
     with LocalCluster(first, later) as cluster:
         call = first.using(delay="1s").enqueue_sync()
-        cluster.state.level = level
         cluster.advance("2s")
-        assert (call.result_sync(), seen) == (5, [got])
+        assert (call.result_sync(), seen) == (5, [5])

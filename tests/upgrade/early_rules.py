@@ -32,7 +32,7 @@ TESTS: Final = {
         "daemon/http/routes/jobs/test_merged_runs.py::test_at_level_5_a_join_takes_no_second_end_of_a_run",
     ),
     6: (
-        "testing/test_renamed_parameters.py::test_at_level_6_a_step_reports_no_parameters",
+        "core/queries/flows/test_taken_params.py::test_a_flow_records_who_takes_its_params_from_level_7_on",
         "daemon/background/test_channels_of_teams.py::test_an_incident_of_level_6_keeps_its_key",
         "core/apply/rewinds/test_rewind_time.py::test_an_incident_keeps_its_key_through_rewinds_from_level_7_on",
         "core/apply/test_file_links.py::test_a_file_adopts_a_job_without_an_owner_from_level_7_on",
@@ -41,9 +41,7 @@ TESTS: Final = {
         "core/apply/test_queued_calls.py::test_the_first_waiter_of_a_lock_passes_the_queue_of_a_node_from_level_7_on",
         "core/apply/test_tokens_after_restores.py::test_at_level_6_the_next_generation_begins",
         "core/apply/test_deleted_jobs.py::test_any_task_brings_a_job_back_through_a_file_or_at_level_6",
-        "core/queries/flows/test_step_results.py::test_a_python_step_is_asked_for_any_value_from_level_7_on",
         "core/queries/flows/test_step_results.py::test_a_step_by_hand_misses_only_an_object_from_level_7_on",
-        "testing/test_steps_like_calls.py::test_a_call_leaves_a_number_for_its_flow_from_level_7_on",
     ),
 }
 

@@ -235,9 +235,8 @@ def old_scene():
 
 
 def test_the_queue_of_level_5_keeps_its_order_in_an_upgrade_and_a_restore():
-    assert old_scene().work_off() == list("xzy012x")
     scene, other = old_scene(), cluster("a")
-    before = list(pool_queue(scene.state, "api"))
+    before = list(scene.state.pool_lines["api"])
     adopt(other, old_scene().state)
     assert [run_id for run_id in pool_queue(other, "api") if run_id in before][:5] == before[:5]
     scene.do(SetPool("api", 0), finished(scene.live[0]), OpenSession(info("a"), 2), SetPool("api", 1))

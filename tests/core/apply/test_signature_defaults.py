@@ -138,10 +138,6 @@ def test_a_stale_or_invalid_report_is_refused():
     assert cluster.do(ReportDefaults(run.id, run.live_attempt.token, PROD * 2)).code is Refusal.INVALID
 
 
-def test_level_5_asks_for_no_defaults():
-    assert Cluster(FIRST, LATER, level=5).after(RunJob(FIRST.key)) == [None]
-
-
 @pytest.mark.parametrize(("typed", "dbs"), [((), [None]), (OWN, [None]), ((("bd", "own"),), [])])
 def test_a_step_that_declares_other_params_runs_without_those_of_the_signature(typed, dbs):
     cluster = Cluster(FIRST, replace(LATER, declared_params=(DeclaredParam("day"),)))

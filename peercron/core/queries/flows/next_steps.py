@@ -7,7 +7,6 @@ from functools import lru_cache
 from graphlib import TopologicalSorter
 from typing import Final, NamedTuple
 
-from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import Step
@@ -137,7 +136,7 @@ def without_successes(
     `merged`: keys of further steps, whose success only the history has.
     """
     done = {key for key, step in known.steps.items() if step.state is RunState.SUCCEEDED}
-    if not again or start in done or state.level not in rules.REPAIRS:
+    if not again or start in done:
         return again
     done.update(merged)
     origin_id = origin_of(state, known.flow.id, slot_ms=known.flow.slot_ms, created_ms=known.flow.created_ms)

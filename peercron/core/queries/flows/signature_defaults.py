@@ -6,7 +6,6 @@ reports its own if they differ. A job without later steps does so too: it may ge
 
 from __future__ import annotations
 
-from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.params import Params, merged
@@ -55,14 +54,13 @@ def defaults_for_old_step(state: ClusterState, first: Job, run_id: str) -> Param
 
 def variables_for_report(state: ClusterState, run: Run, definition: Definition) -> dict[str, str]:
     """Return the variables that ask an attempt for the signature of its function, or {} if it is not needed."""
-    if state.level not in rules.GIVEN_PARAMS or not isinstance(definition.task, ClassTask):
+    if not isinstance(definition.task, ClassTask):
         return {}
     job, whole = state.jobs.get(run.job_uid), state.runs.get(run.parent, run)
     if job is None or definition.mode is Mode.SLICE or is_call(job, whole):
         return {}
     if not _passes_on(state, job, whole):
-        is_needed = state.level in rules.DECLARED_PARAMETERS and not job.parameters
-        return {KNOWN_NAMES: digest_of(job.signature_defaults, job.signature_names)} if is_needed else {}
+        return {} if job.parameters else {KNOWN_NAMES: digest_of(job.signature_defaults, job.signature_names)}
     known = {KNOWN_DEFAULTS: digest_of(signature_defaults(state, job, whole), job.signature_names)}
     return known | {HAS_LATER_STEPS: "1"} if job.key in state.followers else known
 

@@ -169,7 +169,7 @@ def takes_any_value(state: ClusterState, run: Run) -> bool:
     """Return whether the result that this run leaves for later steps may be any JSON value, and not only an object."""
     job = state.jobs.get(run.job_uid)
     definition = run.definition or (job.definition if job is not None else None)
-    return definition is not None and isinstance(definition.task, ClassTask) and state.level in rules.STEP_VALUES
+    return definition is not None and isinstance(definition.task, ClassTask)
 
 
 def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:

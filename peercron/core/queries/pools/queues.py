@@ -68,8 +68,6 @@ def pool_index(state: ClusterState, name: str) -> PoolIndex:
 
 def pool_queue(state: ClusterState, name: str) -> Iterator[str]:
     """Yield the ids of the runs that wait for the pool, the next one first."""
-    if state.level not in rules.POOL_ORDER:
-        return iter(state.pool_lines.get(name, ()))
     return (run_id for _, run_id in pool_index(state, name).queue.entries)
 
 

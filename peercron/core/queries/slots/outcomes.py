@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import DELETED_JOBS_KEPT, JOBS_MAX, LEDGER_KEPT, LEDGER_KEPT_PER_JOB
 from peercron.core.model.dependencies import NOT_NEEDED
@@ -50,7 +49,7 @@ def slots_before_joins(state: ClusterState, jobs: Sequence[Job], slots: Sequence
     """
     found = set[int]()
     followers = {uid for job in jobs for uid in state.followers.get(job.key, ())}
-    for join in [state.jobs[uid] for uid in followers] if state.level in rules.BACKFILLS_FOLLOW_EDITS else ():
+    for join in [state.jobs[uid] for uid in followers]:
         require = join.definition.require
         if not is_join(state, join) or require is Require.ANY_FAILED or ledger_lacks_through_ms(state, join.uid) >= 0:
             continue

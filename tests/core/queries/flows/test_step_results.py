@@ -287,12 +287,10 @@ def test_many_lost_results_are_told_within_a_limit() -> None:
     assert list(found.gaps()["objects"])[GAPS_MAX - 1 :] == [f"step-{GAPS_MAX - 1}", ANY_STEP]
 
 
-@pytest.mark.parametrize("level", [6, 7])
-def test_a_python_step_is_asked_for_any_value_from_level_7_on(level: int) -> None:
+def test_a_python_step_is_asked_for_any_value() -> None:
     state = chain(task=ClassTask("jobs:extract"))
     run = running(state)
-    state.level = level
-    assert (ANY_RESULT in variables_for_python(state, run, earlier_results(state, run))) == (level == 7)
+    assert ANY_RESULT in variables_for_python(state, run, earlier_results(state, run))
 
 
 def test_a_step_gets_no_result_of_another_flow_of_its_millisecond() -> None:

@@ -4,8 +4,9 @@ import pytest
 
 from peercron.core.commands.runs import RetryFlow, RunJob
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.flows.taken_params import taken_names
+from peercron.core.queries.flows.taken_params import taken_names, takers_of
 from peercron.core.row_copies import replace
 from tests.core.builders import cluster, done, finished, only_run, place, put
 
@@ -39,3 +40,10 @@ def test_a_new_run_outside_a_flow_has_taken_nothing():
     done(state, finished(run))
     done(state, RunJob("default/clean", GIVEN, alone=True))
     assert taken_names(state, only_run(state, "clean")) == ()
+
+
+def test_a_flow_records_who_takes_its_params_from_level_7_on():
+    state = cluster("a")
+    first = replace(put(state, task=ClassTask("shop:order")), signature_defaults=(("customer", "none"),))
+    for state.level, count in (6, 0), (7, 1):
+        assert len(takers_of(state, first, (("customer", "ann"),))) == count
