@@ -91,7 +91,7 @@ class ClusterQueues:
         if delay := options.delay_from(self._clock.wall_ms()):
             body["delay"] = format_duration(delay)
         answer = self._post(routes.PUT_ITEM, queue, body, options, headers)
-        return Put(int(answer["id"]), answer.get("added", None if options.key else True))
+        return Put(int(answer["id"]), answer["added"])
 
     async def change(self, queue: str, call: int | str, options: Options | None) -> bool:
         change = partial(self.change_sync, queue, call, options)
@@ -105,7 +105,7 @@ class ClusterQueues:
         return self._post(route, queue, body, options or Options(), {})["id"] is not None
 
     def _post(self, route: Route[Any], queue: str, body: object, options: Options, more: dict[str, str]) -> Any:
-        """Send a request. An instant replaces the body's delay, except on a node that is too old to know it."""
+        """Send a request. An instant replaces the body's delay."""
         headers = {"Peercron-Call": "1", **more}
         if options.at_ms is not None:
             headers["Peercron-At"] = str(options.at_ms)

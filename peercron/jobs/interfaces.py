@@ -80,8 +80,8 @@ class Put(NamedTuple):
     """The item of a call."""
 
     id: int
-    #: False: an earlier call has its key. None: the node is too old to say.
-    added: bool | None
+    #: False: an earlier call has its key.
+    added: bool
 
 
 class Queues(Protocol):

@@ -40,7 +40,9 @@ class Cluster:
             self.level, self.index = 2, self.index + 1
             if self.errors:
                 raise self.errors.pop(0)
-        return Answer(200, {"peercron-level": str(self.level), "peercron-index": str(self.index)}, b'{"id": 1}')
+        return Answer(
+            200, {"peercron-level": str(self.level), "peercron-index": str(self.index)}, b'{"id": 1, "added": true}'
+        )
 
 
 @pytest.fixture

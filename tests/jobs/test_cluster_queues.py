@@ -33,7 +33,7 @@ def scripted(monkeypatch, *answers):
 
 
 def test_all_tries_of_a_put_have_one_idempotency_key(monkeypatch):
-    queues, sent, _ = scripted(monkeypatch, Unreachable(), NoLeader(), OutcomeUnknown(), {"id": 7})
+    queues, sent, _ = scripted(monkeypatch, Unreachable(), NoLeader(), OutcomeUnknown(), {"id": 7, "added": True})
     assert queues.put_sync("default/q", {}, Options()) == queues.put_sync("default/q", {}, Options()) == (7, True)
     keys = [each["headers"]["Idempotency-Key"] for each in sent]
     assert keys[:4] == [keys[0]] * 4
@@ -81,7 +81,7 @@ async def test_many_waiting_coroutines_leave_the_default_executor_free(monkeypat
 
 
 def test_an_instant_is_sent_as_such(monkeypatch):
-    queues, sent, _ = scripted(monkeypatch, {"id": 7})
+    queues, sent, _ = scripted(monkeypatch, {"id": 7, "added": True})
     options = Options(at=datetime(2030, 1, 1, tzinfo=UTC))
     queues.put_sync("default/q", {}, options)
     queues.change_sync("default/q", 7, options)

@@ -86,8 +86,6 @@ async def _list_there(request: web.Request, member: Member) -> api.NodeBackups:
     name = member.info.name
     try:
         async with asyncio.timeout(ANSWER_S), _asking(request, member, api.LIST_BACKUPS.path) as response:
-            if response.status == HTTPStatus.NOT_FOUND:
-                return _failure(name, f"release {member.info.version} saves no backups")
             if response.status != HTTPStatus.OK:
                 return _failure(name, str((await response.json())["detail"]))
             answer = msgspec.convert(await response.json(), api.BackupList)["nodes"][0]
