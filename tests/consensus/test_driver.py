@@ -485,7 +485,6 @@ async def test_an_only_member_has_one_turn_a_second_unless_its_node_needs_more(c
 
 async def test_a_learner_ends_the_rest_and_its_seat_has_the_time_of_the_change(clock: ManualClock) -> None:
     member = await idle_only_member(clock)
-    member.replica.may_date_changes = lambda: True
     clock.advance(30.0)
     seats = member.replica.configuration.seats
     assert member.driver.change_members((*seats, Seat("b", "b", "b:1", Role.LEARNER, Role.LEARNER))) is None
