@@ -51,7 +51,7 @@ class PeercronError(Exception):
 
     def __init__(self, message: str = "") -> None:
         self.message: str = str(message or (type(self).__doc__ or "").partition("\n")[0])
-        super().__init__(message or self.message)  # this keeps the steps of an advice: see `core.service_steps`
+        super().__init__(message or self.message)  # this keeps the steps of an advice: see `system.service_steps`
 
 
 @dataclass(frozen=True, slots=True)

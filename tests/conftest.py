@@ -30,7 +30,7 @@ LOG_DEPTH_MAX = 5
 separate_the_streams()
 
 # With PYTHONDONTWRITEBYTECODE, `doctor` would have one finding more in each test.
-compileall.compile_file(TESTS.parent / "peercron/daemon/doctor/bytecode.py", quiet=2)
+compileall.compile_file(TESTS.parent / "peercron/doctor/node/bytecode.py", quiet=2)
 
 # Each run tries the same examples. A single example has no time limit, because the machine may be busy.
 hypothesis.settings.register_profile("repeatable", deadline=None, derandomize=True)

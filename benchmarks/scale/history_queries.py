@@ -41,10 +41,10 @@ from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
 from peercron.node.history.failed_slots import open_troubles, usual_durations
 from peercron.node.history.history_file import HistoryFile, Retention
+from peercron.node.history.history_writer import History
 from peercron.node.history.queries import Window, count_jobs, count_outcomes, newest_runs, slots_of_job
 from peercron.node.history.weekly_statistics import weeks_of_job
-from peercron.node.history_writer import History
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.state_machine import StateMachine
 
 BEGIN_MS: Final = 1_798_761_600_000
 MINUTE_MS: Final = 60_000

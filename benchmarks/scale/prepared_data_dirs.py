@@ -14,8 +14,8 @@ from peercron.consensus.configurations import encode
 from peercron.consensus.file_operations import FolderDisk
 from peercron.consensus.journal import Journal
 from peercron.consensus.snapshot_store import SnapshotStore, with_header
-from peercron.core.apply.ledger import record_run
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
+from peercron.core.apply.slots.ledger import record_run
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RECENT_RUNS_KEPT
 from peercron.core.model.jobs import Cursor, Definition, Job
@@ -24,11 +24,11 @@ from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.schedule.slots import next_slot
-from peercron.node.data_dir import DataDir
+from peercron.node.data_dir.data_dir import DataDir
+from peercron.node.data_dir.open_data_dir import founders
 from peercron.node.history.history_file import HistoryFile, Retention
 from peercron.node.injected_dependencies import HISTORY
-from peercron.node.open_data_dir import founders
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.state_machine import StateMachine
 from peercron.system.config.settings import load
 
 HOUR_MS = 3_600_000

@@ -23,7 +23,7 @@ from benchmarks.support.node_with_turn_timing import LONG_MS, watch_turns
 from peercron.clock import SystemClock
 from peercron.core.cluster_state import ClusterState
 from peercron.formats.wire.snapshot import freeze
-from peercron.node.state_comparison import COMPARE_EVERY_S, digests_of
+from peercron.node.replication.state_comparison import COMPARE_EVERY_S, digests_of
 
 
 async def measure(state: ClusterState, rounds: int) -> None:

@@ -40,7 +40,7 @@ start = time.process_time()
 {}
 print(time.process_time() - start)"""
 _THIS = _TIMED.format(
-    """from peercron.daemon.http.outputs import line_index, lines, matches
+    """from peercron.outputs.reading import line_index, lines, matches
 from peercron.formats.api.run_logs import MatchesQuery
 from peercron.formats.outputs.pieces import split_at_segments""",
     """pieces, index = split_at_segments(0, open(path, "rb").read()), line_index.LineIndex()

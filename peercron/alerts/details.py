@@ -7,9 +7,9 @@ from dataclasses import field, replace
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
+from peercron.access.sight import sight_of
 from peercron.alerts.wording import OVER, local_time, sentence
 from peercron.core.cluster_state import ClusterState
-from peercron.core.error_lines import ErrorLine
 from peercron.core.model.alerts import OF_GROUPS, OF_JOBS, OF_NODES, OF_QUEUES, Notice, OpenAlert, ProblemKind
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
@@ -27,20 +27,20 @@ from peercron.core.struct_rows import as_struct
 from peercron.first_use import dataclass
 from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable
+from peercron.system.text.error_lines import ErrorLine
 from peercron.units import counted, format_duration, span
-from peercron.views.disconnected_attempts import confirm_down_advice, earliest_move_ms
-from peercron.views.error_lines import error_line
-from peercron.views.history import nodes_in_words, row_of_run
 from peercron.views.name_lists import NAMES_SHOWN, first_names
 from peercron.views.problems.advice import repair_of_alert, with_unrepaired_flows
+from peercron.views.problems.repair_texts import repair_text
 from peercron.views.problems.repairs import AskAdministrator, Look, SuggestedRepair, repair_view
-from peercron.views.repair_texts import repair_text
-from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, group_lines
-from peercron.views.shard_summaries import ERROR_CHARS_MAX, shard_rows, shard_summary
-from peercron.views.sight import sight_of
-from peercron.views.waiting_runs import present_reason
-from peercron.views.worker_faults import fault_lines
-from peercron.views.workers import missed_workers
+from peercron.views.runs.disconnected_attempts import confirm_down_advice, earliest_move_ms
+from peercron.views.runs.error_lines import error_line
+from peercron.views.runs.history import nodes_in_words, row_of_run
+from peercron.views.runs.shard_lines import SHARDS_TOLD_MAX, counts_line, group_lines
+from peercron.views.runs.shard_summaries import ERROR_CHARS_MAX, shard_rows, shard_summary
+from peercron.views.runs.waiting_runs import present_reason
+from peercron.views.workers.worker_faults import fault_lines
+from peercron.views.workers.workers import missed_workers
 
 #: A message quotes at most this many lines of the output of a failed run.
 OUTPUT_LINES: Final = 20

@@ -18,9 +18,9 @@ from peercron.alerts import sendmail_socket
 from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent, Rejected, ServerUnusable
 from peercron.alerts.scratch_files import scratch_file
 from peercron.alerts.smtp import Receipt, submit
-from peercron.core.service_steps import advised, change_setting
 from peercron.first_use import dataclass, lazy_pattern
 from peercron.system.config.mail_server import ascii_domain, parse_mail_server, read_password
+from peercron.system.service_steps import advised, change_setting
 from peercron.system.text.mail_addresses import invalid_address
 
 if TYPE_CHECKING:  # a worker sends mail without the modules of alerts

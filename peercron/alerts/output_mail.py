@@ -8,8 +8,8 @@ from peercron.alerts.daemon_threads import in_daemon_thread
 from peercron.alerts.failures import NotHandedOver, NotSent, Rejected, ServerUnusable
 from peercron.alerts.mail import Letter, MailSettings, send_mail
 from peercron.alerts.smtp import Receipt
-from peercron.core.service_steps import advised
 from peercron.system.redaction.credentials import without_run_tokens
+from peercron.system.service_steps import advised
 
 #: A mail that cannot be sent is tried again for this long. A restart of the node restarts this period.
 TRIED_S_MAX: Final = 24 * 3_600.0

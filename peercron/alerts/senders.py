@@ -36,12 +36,12 @@ from peercron.alerts.smtp import Receipt
 from peercron.alerts.wording import OVER
 from peercron.clock import SystemClock
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, OpenAlert
-from peercron.core.service_steps import advised
 from peercron.first_use import dataclass, lazy_pattern
 from peercron.system.host.file_status import is_file
 from peercron.system.host.references import Unresolved, resolve_reference
 from peercron.system.net.retry_after import retry_after_s
 from peercron.system.net.tls.extra_authorities import trust_for
+from peercron.system.service_steps import advised
 from peercron.system.text.decoding import TextError, without_byte_order_mark
 
 log = logging.getLogger(__name__)

@@ -10,9 +10,9 @@ from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 from peercron.alerts.failures import NotHandedOver, NotSent, Rejected, ServerUnusable
-from peercron.core.service_steps import advised, change_setting
 from peercron.system.config.mail_server import MailServer
 from peercron.system.net.tls.verification import verifying_context
+from peercron.system.service_steps import advised, change_setting
 
 #: Answers to DATA that concern the sender or the login, not the mail.
 _NOT_OF_THE_MAIL: Final = frozenset({530, 535, 538})

@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from peercron.core.access import Rights, rights_from
+from peercron.access.rights import Rights, rights_from
+from peercron.access.sight import Sight, sight_of
+from peercron.access.visible_state import visible_state
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_JOBS, OF_QUEUES, Notice, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.alerts.teams import teams_of_problem
 from peercron.core.queries.namespaces import namespace_of_uid, namespaces_of_flow
 from peercron.core.row_copies import replace
-from peercron.views.sight import Sight, sight_of
-from peercron.views.visible_state import visible_state
 
 #: Stands for the name of a job, a queue, a group or a worker.
 ELSEWHERE: Final = "in another namespace"

@@ -14,9 +14,9 @@ from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent
 from peercron.alerts.senders import CONNECT_SHARE, NOT_CONNECTED
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.task_kinds import Reference
-from peercron.core.service_steps import advised
 from peercron.system.host.references import Unresolved, resolve_reference
 from peercron.system.net.tls.extra_authorities import trust_for
+from peercron.system.service_steps import advised
 
 #: Timeout of a request.
 REQUEST_S: Final = 10.0

@@ -11,8 +11,8 @@ import click
 from peercron.cli import options as global_options
 from peercron.cli.options import Options
 from peercron.cli.output import print_line
-from peercron.core.service_steps import Action, ServiceStep, steps_of
 from peercron.errors import PeercronError
+from peercron.system.service_steps import Action, ServiceStep, steps_of
 from peercron.system.text.control_characters import printable
 
 

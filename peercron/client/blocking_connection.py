@@ -29,7 +29,6 @@ from peercron.client.kept_links import KeptLinks
 from peercron.client.request_encoding import Request, authorization, encode_body, implied_header, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.clock import Clock, SystemClock
-from peercron.core.service_steps import advised
 from peercron.errors import (
     Busy,
     ConfigError,
@@ -44,6 +43,7 @@ from peercron.formats.api.routes import Out, Route
 from peercron.system.net.tls.pinned_authority import fetch
 from peercron.system.net.tls.verification import verifying_context
 from peercron.system.redaction.credentials import shown_address
+from peercron.system.service_steps import advised
 from peercron.version import __version__
 
 if TYPE_CHECKING:

@@ -36,13 +36,13 @@ from peercron.client.idempotency import LIVE, STATUS, Progress, RepeatRule
 from peercron.client.request_encoding import Request, authorization, encode_body, implied_header, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.core.names import DEFAULT_NAMESPACE
-from peercron.core.service_steps import advised
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 from peercron.formats.api.caller_headers import OWN_HEADER
 from peercron.formats.api.frames import PATH as FRAMES_PATH
 from peercron.system.net.tls.pinned_authority import fetch_async
 from peercron.system.net.tls.verification import verifying_context
 from peercron.system.redaction.credentials import shown_address, without_passwords
+from peercron.system.service_steps import advised
 
 #: Timeout for connecting to a node.
 CONNECT_S: Final = 2.0

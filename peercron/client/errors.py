@@ -8,7 +8,6 @@ import ssl
 from typing import Any, Final
 
 from peercron.clock import SystemClock
-from peercron.core.service_steps import advised, change_setting
 from peercron.errors import (
     Busy,
     Compacted,
@@ -21,6 +20,7 @@ from peercron.errors import (
     Unreachable,
 )
 from peercron.formats.service_steps import received
+from peercron.system.service_steps import advised, change_setting
 from peercron.units import format_instant
 
 #: Methods that may be sent again after an attempt with an unknown outcome.

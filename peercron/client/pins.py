@@ -18,13 +18,13 @@ from peercron.client.errors import (
     reason_of,
     verification_error,
 )
-from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, Problem, Unreachable
 from peercron.formats.api.credentials import PIN_MARK, split_pin
 from peercron.system.net.node_urls import node_url
 from peercron.system.net.tls.handshake_errors import is_without_tls
 from peercron.system.net.tls.pinned_authority import authorities_in, trusting_only
 from peercron.system.redaction.credentials import has_ending, shown_address
+from peercron.system.service_steps import advised, change_setting
 
 #: A process remembers the authorities of this many addresses.
 KNOWN_MAX: Final = 256

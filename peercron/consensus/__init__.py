@@ -14,7 +14,7 @@ avoids it, so keep those modules between the library and the peers:
 - It accepts a commit index without proof that the logs match, and rewrites matching entries: `log_matching`.
 - It repairs a follower's log by one entry for each heartbeat, or never: `log_replication`.
 - Its answers carry no term, and it counts a vote from anybody, and twice: `elections`.
-- It has no PreVote, and a wiped disk votes again under its old name: `election_rules`, `node.data_dir`.
+- It has no PreVote, and a wiped disk votes again under its old name: `election_rules`, `node.data_dir.data_dir`.
 - It has no fsync and no checksums, and takes an unreadable term for 0: `journal`.
 - It clears the log before the snapshot is safe, and skips an unreadable snapshot: `snapshot_store`, `log_storage`.
 - It writes snapshots in a forked child that may outlive its parent: `snapshotter`.

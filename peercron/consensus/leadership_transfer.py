@@ -7,7 +7,7 @@ Four kinds of leaders transfer the leadership without being asked:
 
 - A witness, as soon as another voter can take over. A witness may be elected because it alone has the newest log, but
   it must not stay the leader.
-- A member that is unfit, as soon as a fit one can take over. The node decides who is unfit: see `node.planning`.
+- A member that is unfit, as soon as a fit one can take over. The node decides who is unfit: see `node.leader.planning`.
 - A member whose syncs are slow, if a fit voter does much better: see `sync_times`. A leader renews no lease while it
   syncs.
 - A member with only one peer, if their clocks have been far apart since this member started. This member cannot tell

@@ -9,13 +9,13 @@ import ssl
 from collections.abc import Mapping
 from typing import Any, Final, Protocol
 
-from peercron.core.service_steps import advised, change_setting
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, Claim, Credentials
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.system.net.local_users import Sender, sender_of
 from peercron.system.net.tls.certificate_hosts import is_valid_for
 from peercron.system.net.tls.handshake_errors import is_closed_here, tls_failure
+from peercron.system.service_steps import advised, change_setting
 
 #: Time limit for a peer to prove that it has the cluster's secret, and for a rejected peer to close the connection.
 HANDSHAKE_TIMEOUT_S: Final = 2.0

@@ -228,13 +228,13 @@ class ClusterState:
     answers_floor: int = since(2, default=0)
     #: SHA-256 of an access token -> its name, scopes and lifetime. Empty: requests need no token.
     tokens: dict[bytes, Token] = since(2, default_factory=dict)
-    #: Run id -> payload of the webhook call that started it, in order of the runs; see `apply.incoming_payloads`.
+    #: Run id -> payload of the webhook call that started it, in order of the runs; see `apply.triggers.incoming_payloads`.
     payloads: dict[str, Payload] = since(3, default_factory=Table)
     #: Id -> payload that is still being uploaded.
     payload_uploads: dict[int, PayloadUpload] = since(3, default_factory=dict)
     #: Sum of the `weight` of all payloads and uploads.
     payload_weight: int = since(3, default=0)
-    #: File id -> parts of a job file that is not applied yet. See `apply.job_file_uploads`.
+    #: File id -> parts of a job file that is not applied yet. See `apply.jobs.job_file_uploads`.
     staged_files: dict[str, StagedFile] = since(3, default_factory=dict)
     #: Member id -> name, for removed members and for the members in restored snapshots. Only the last
     #: FORMER_NAMES_KEPT names are kept, oldest first.
@@ -249,7 +249,7 @@ class ClusterState:
     #: Job uid -> the last ended flows that began with this job, packed, oldest first (absent: none).
     ended_flows: dict[str, tuple[bytes, ...]] = since(3, default_factory=Table)
     #: The runs that wait for room on each member: member id -> run id -> index at which the wait began (absent: no run
-    #: waits). A run can wait for several members. See `apply.node_capacity_queues`.
+    #: waits). A run can wait for several members. See `apply.pools.node_capacity_queues`.
     room_queues: dict[str, dict[str, int]] = since(3, default_factory=dict)
 
     #: Problem id -> open problem. See `apply.alerts.problems.problem_id`.
@@ -302,11 +302,11 @@ class ClusterState:
     schedulers: dict[int, str] = since(4, default_factory=dict)
     #: Session of a scheduler -> id of a live run that it has claimed -> `ClaimRun.due_ms` (absent: none).
     claimed_runs: dict[int, dict[str, int]] = since(4, default_factory=dict)
-    #: Item id -> result of the call. Expired rows stay for a while; see `apply.call_results`.
+    #: Item id -> result of the call. Expired rows stay for a while; see `apply.queues.call_results`.
     call_results: dict[int, CallResult] = since(4, default_factory=Table)
     #: Sum of the `weight` of all results.
     call_results_weight: int = since(4, default=0)
-    #: Job uid -> the job's earlier revisions, oldest first (absent: it has never changed). See `apply.revisions`.
+    #: Job uid -> the job's earlier revisions, oldest first (absent: it has never changed). See `apply.jobs.revisions`.
     revisions: dict[str, tuple[Revision, ...]] = since(4, default_factory=Table)
     #: Sum of the `weight` of all these revisions.
     revisions_weight: int = since(4, default=0)
@@ -315,9 +315,9 @@ class ClusterState:
     #: Id -> backfill: the live ones, and the last BACKFILLS_KEPT that have ended.
     backfills: dict[str, BackfillRow] = since(5, default_factory=dict)
     #: While the cluster waits for its workers after a recovery or a restore: how long one that has returned may need to
-    #: end its attempts. 0: the cluster does not wait. See `apply.awaited_workers`.
+    #: end its attempts. 0: the cluster does not wait. See `apply.restores.awaited_workers`.
     awaited_grace_ms: int = since(5, default=0)
-    #: Token -> session, of the attempts that the last restore has left disconnected. See `apply.old_cluster_nodes`.
+    #: Token -> session, of the attempts that the last restore has left disconnected. See `apply.restores.old_cluster_nodes`.
     restored_attempts: dict[int, int] = since(5, default_factory=dict)
     #: As `Job.pause_set_ms`, for the pause of all schedules.
     pause_set_ms: int = since(6, default=0)

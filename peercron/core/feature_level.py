@@ -4,7 +4,7 @@ A release that adds something to the replicated state raises LEVEL, and declares
 `stored_format`). The level of a cluster rises when all of its members run a release that supports the next level. Until
 then, the cluster refuses commands that need the next level. `rules` names what else changes with each level.
 
-A node only replays the levels below SERVED_LEVEL; `node.late_founders` takes its cluster there.
+A node only replays the levels below SERVED_LEVEL; `node.membership.late_founders` takes its cluster there.
 """
 
 from __future__ import annotations

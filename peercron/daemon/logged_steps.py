@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 
-from peercron.core.service_steps import steps_of
 from peercron.system.config.own_service import own_data_dir, own_unit
 from peercron.system.config.service_steps import Installation, step_lines
+from peercron.system.service_steps import steps_of
 
 
 def log_service_steps() -> None:

@@ -14,7 +14,7 @@ def import_node(*, with_http: bool = True) -> None:
         _import_raft_library()
         import_module("peercron.daemon.run")
         if with_http:
-            import_module("peercron.daemon.http.app")
+            import_module("peercron.http_api.app")
             import_module("peercron.daemon.seed")
         gc.freeze()  # or the next collection would scan all modules again
 

@@ -13,14 +13,14 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from peercron.core.service_steps import advised, change_setting
-from peercron.daemon.damaged_data import Remains
+from peercron.daemon.recovery.damaged_data import Remains
 from peercron.errors import ConfigError, PeercronError
 from peercron.system import periodic
 from peercron.system.config.address_finder import last_address
 from peercron.system.config.settings import ReadSettings, Settings
 from peercron.system.net.address import is_bindable, is_local, split_address
 from peercron.system.net.host_addresses import host_addresses
+from peercron.system.service_steps import advised, change_setting
 from peercron.system.telemetry.recent_warnings import PROBLEMS
 
 log = logging.getLogger(__name__)

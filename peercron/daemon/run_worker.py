@@ -14,8 +14,8 @@ from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.signals import Signals
 from peercron.daemon.systemd import SystemdReporter
 from peercron.errors import ConfigError, DataDirError, DataDirInUse, DataDirNotMounted, PeercronError, Refused
-from peercron.execution import http_client  # noqa: F401 - an upgrade may replace it before the first HTTP job
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
+from peercron.execution.http_calls import http_client  # noqa: F401 - an upgrade may replace it before the first HTTP job
 from peercron.system.config.own_service import own_steps, require_own_disk
 from peercron.system.config.worker_settings import TOKEN_VARIABLE, WorkerSettings
 from peercron.system.host.open_files_limit import raise_soft_limit

@@ -11,11 +11,11 @@ from typing import Final
 from peercron.core.command_result import Refusal
 from peercron.core.model.jobs import Definition
 from peercron.core.names import short_name
-from peercron.daemon.overview.job_preview import notes_on_obstacles
 from peercron.errors import OutcomeUnknown, ProposalError
 from peercron.formats.jobspec.commands import seed_command
 from peercron.node import NodeApi
-from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.previews.job_preview import notes_on_obstacles
+from peercron.system.cooperative_iteration import iterate_cooperatively
 
 log = logging.getLogger(__name__)
 

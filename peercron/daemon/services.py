@@ -16,13 +16,13 @@ from contextlib import AsyncExitStack, suppress
 from types import CodeType
 from typing import TYPE_CHECKING, Final
 
+from peercron.background.local_tasks import LocalTasks
 from peercron.clock import Clock
 from peercron.core.model.health_checks import UrlProbe
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import HttpTask
-from peercron.daemon.background.local_tasks import LocalTasks
-from peercron.daemon.http.port import HttpPort
 from peercron.errors import Refused
+from peercron.http_api.server.port import HttpPort
 from peercron.node.history.forks import forks
 from peercron.node.port import NodePort
 from peercron.system.late_imports import NotLoaded, load
@@ -30,9 +30,9 @@ from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.periodic import repeating
 
 if TYPE_CHECKING:
-    from peercron.daemon.background.handover import Handover
-    from peercron.daemon.background.tasks import BackgroundTasks
-    from peercron.daemon.http.app import Server
+    from peercron.background.handover import Handover
+    from peercron.background.tasks import BackgroundTasks
+    from peercron.http_api.app import Server
 
 log = logging.getLogger(__name__)
 
@@ -133,8 +133,8 @@ class Services:
 
     async def _start_senders(self) -> BackgroundTasks:
         if self._senders is None:
-            await load("peercron.daemon.background.tasks")
-            from peercron.daemon.background.tasks import BackgroundTasks
+            await load("peercron.background.tasks")
+            from peercron.background.tasks import BackgroundTasks
 
             self._senders = BackgroundTasks(self._node, self._clock, self._certificates, self._local)
             self._senders.output_sender.no_mail_until_ms = max(0, self._needless_ms - MAILED_MS)
@@ -143,9 +143,9 @@ class Services:
 
     async def _start_server(self) -> None:
         if self._server is None:
-            await load("peercron.daemon.http.app")
-            from peercron.daemon.http.app import serve
-            from peercron.daemon.http.route_table import route_names
+            await load("peercron.http_api.app")
+            from peercron.http_api.app import serve
+            from peercron.http_api.route_table import route_names
 
             senders = await self._start_senders()
             self.route_names |= route_names()

@@ -18,7 +18,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from peercron.core.service_steps import JOIN_ANEW, advised
 from peercron.errors import DataDirError
 from peercron.execution.attempt_records import MARK_VARIABLE, AttemptRecord, boot_id, find_by_identity, read_record
 from peercron.execution.constants import LEFTOVER_GRACE_S_MAX, LEFTOVER_KILL_S, SWEEP_S_MIN
@@ -27,6 +26,7 @@ from peercron.execution.host_processes import Process, descendants_in, process_t
 from peercron.execution.lease import now
 from peercron.execution.termination import KillBackoff
 from peercron.system.host.locked_directory import open_lock
+from peercron.system.service_steps import JOIN_ANEW, advised
 
 
 def refuse_copy(data_dir: Path) -> None:

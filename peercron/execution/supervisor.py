@@ -23,7 +23,7 @@ from peercron.execution.constants import (
     LEAST_LOST_AFTER_S,
     UNWRITTEN_KEPT_MAX,
 )
-from peercron.execution.http_and_tcp_attempts import HttpAttempts
+from peercron.execution.http_calls.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Executor, ImportedModule
 from peercron.execution.outputs.forwarder import OutputForwarder
 from peercron.execution.outputs.pruner import OutputPruner

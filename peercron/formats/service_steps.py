@@ -2,7 +2,7 @@
 
 from typing import NotRequired, TypedDict
 
-from peercron.core.service_steps import advised, steps_in_views, steps_of
+from peercron.system.service_steps import advised, steps_in_views, steps_of
 
 
 class ServiceStepView(TypedDict):

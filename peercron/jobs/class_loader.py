@@ -1,7 +1,7 @@
 """Finds job classes in the user's modules. This runs the modules' code, so a node never does it in its own process.
 
 The definition of a job names its class as "module:Class". `document` returns the jobs of a module as the content of a
-jobs.toml with the owner "import:MODULE", and with the further keys that `node.module_documents` describes.
+jobs.toml with the owner "import:MODULE", and with the further keys that `node.python_jobs.module_documents` describes.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ from peercron.execution.probes.schedule import ProberProtocol
 from peercron.execution.probes.single_probe import Prober
 from peercron.execution.supervisor import Supervisor
 from peercron.formats.wire.frames import credentials_of
-from peercron.node.data_dir import DataDir, Identity
+from peercron.node.data_dir.data_dir import DataDir, Identity
 from peercron.node.history.history_file import HistoryFile, Retention
 from peercron.node.membership.disk_use import DiskUse, measure
 from peercron.node.membership.non_member_requests import ask_member

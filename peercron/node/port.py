@@ -16,7 +16,7 @@ from peercron.formats.wire.worker_messages import OutputPiece
 from peercron.node.history.audit_table import AuditGap
 from peercron.node.history.damage import Loss
 from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question
-from peercron.node.jobs_from_modules import ModuleResult
+from peercron.node.python_jobs.jobs_from_modules import ModuleResult
 from peercron.node.workers.connections import Origin, WorkerConnection
 from peercron.node.workers.output_uploads import OutputKeeper
 from peercron.system.config.settings import Settings

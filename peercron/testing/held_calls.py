@@ -47,7 +47,7 @@ from peercron.system.serialization.exception_json import class_path, exception_j
 from peercron.testing.attempt import facts_of
 from peercron.testing.client import BlockingProxy, LocalClient, checked_priority
 from peercron.testing.inline_runs import Ending, wait_for
-from peercron.views.calls import call_view
+from peercron.views.runs.calls import call_view
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView

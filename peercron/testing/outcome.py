@@ -12,7 +12,7 @@ from peercron.core.queries.runs import lookups as run_queries
 from peercron.core.reasons import words
 from peercron.errors import RunNotFound
 from peercron.system.serialization.json_conversion import JsonValue
-from peercron.views.flows import flow_view
+from peercron.views.runs.flows import flow_view
 
 
 @dataclass(frozen=True, slots=True)

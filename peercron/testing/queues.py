@@ -19,7 +19,7 @@ from peercron.jobs.name_clashes import Consumer, check_callee, target_of
 from peercron.testing.client import ClusterAccess, checked_priority
 from peercron.testing.loop_driver import LoopDriver
 from peercron.testing.virtual_time_loop import VirtualLoop
-from peercron.views.calls import call_view, is_pending
+from peercron.views.runs.calls import call_view, is_pending
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView

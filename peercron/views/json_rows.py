@@ -28,10 +28,10 @@ from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import attempt_code, outcome_code
 from peercron.core.schedule.moved_slots import upcoming_slot_of
 from peercron.core.schedule.slots import ScheduleError
-from peercron.views.disconnected_attempts import disconnection, earliest_move_ms
-from peercron.views.error_lines import error_line, error_line_of
 from peercron.views.problems.repairs import ConfirmDown, repair_view
-from peercron.views.shard_summaries import (
+from peercron.views.runs.disconnected_attempts import disconnection, earliest_move_ms
+from peercron.views.runs.error_lines import error_line, error_line_of
+from peercron.views.runs.shard_summaries import (
     ERROR_CHARS_MAX,
     FAILED_STATES,
     ShardRow,
@@ -40,7 +40,7 @@ from peercron.views.shard_summaries import (
     shard_summary,
     with_late_result,
 )
-from peercron.views.waiting_runs import Wait, coded_reason, wait_of
+from peercron.views.runs.waiting_runs import Wait, coded_reason, wait_of
 
 if TYPE_CHECKING:
     from peercron.formats.api import jobs as jobs_api

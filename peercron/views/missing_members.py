@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import missing_seats
-from peercron.core.service_steps import RESTART, advised
+from peercron.system.service_steps import RESTART, advised
 
 
 def with_missing_members(state: ClusterState, refusal: str) -> str:

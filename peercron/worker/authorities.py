@@ -10,11 +10,11 @@ import logging
 import re
 from typing import Final
 
-from peercron.core.service_steps import JOIN, advised
 from peercron.errors import DataDirError
 from peercron.system.config.worker_settings import AUTHORITIES_FILE
 from peercron.system.host.locked_directory import LockedDirectory
 from peercron.system.net.tls.pinned_authority import authorities_in
+from peercron.system.service_steps import JOIN, advised
 
 log = logging.getLogger(__name__)
 

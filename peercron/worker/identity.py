@@ -10,10 +10,10 @@ from typing import Final
 
 import msgspec
 
-from peercron.core.service_steps import JOIN, SEE_DATA_DIR, advised
 from peercron.errors import DataDirError, TooOld
 from peercron.first_use import dataclass
 from peercron.system.host.locked_directory import LockedDirectory
+from peercron.system.service_steps import JOIN, SEE_DATA_DIR, advised
 
 log = logging.getLogger(__name__)
 

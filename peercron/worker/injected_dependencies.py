@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Final
 
 from peercron.clock import Clock, SystemClock
-from peercron.core.service_steps import SEE_DATA_DIR, advised
 from peercron.errors import DataDirError
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
@@ -27,6 +26,7 @@ from peercron.execution.supervisor import Supervisor
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.host.file_status import exists
 from peercron.system.host.locked_directory import LockedDirectory
+from peercron.system.service_steps import SEE_DATA_DIR, advised
 from peercron.system.telemetry.job_log import JOB_LOG
 from peercron.worker import identity
 from peercron.worker.authorities import WorkerAuthorities

@@ -10,10 +10,10 @@ from dataclasses import field
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock
-from peercron.core.service_steps import JOIN_ANEW, advised
 from peercron.errors import Expelled, Refused
 from peercron.first_use import dataclass
 from peercron.formats.wire import worker_messages as wire
+from peercron.system.service_steps import JOIN_ANEW, advised
 from peercron.worker.connections import ConnectFailed, Connection, Connector
 from peercron.worker.lease import FAILOVER_SHARE, RECONNECT_SHARE, STOP_SHARE
 from peercron.worker.voter_addresses import VoterAddresses

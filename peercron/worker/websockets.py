@@ -22,7 +22,6 @@ from peercron.client.errors import (
     verification_error,
 )
 from peercron.client.request_encoding import authorization
-from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError
 from peercron.formats.wire.worker_messages import CONNECT_PATH, FROM_VOTER_BYTES_MAX
 from peercron.system.background_tasks import Tasks
@@ -30,6 +29,7 @@ from peercron.system.config.worker_settings import AUTHORITIES_FILE, WorkerSetti
 from peercron.system.net.tls import pinned_authority
 from peercron.system.net.tls.handshake_errors import is_without_tls
 from peercron.system.net.tls.verification import verifying_context
+from peercron.system.service_steps import advised, change_setting
 from peercron.version import __version__
 from peercron.worker.authorities import WorkerAuthorities
 from peercron.worker.connections import ConnectFailed

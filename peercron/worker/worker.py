@@ -30,13 +30,13 @@ from peercron.system.background_tasks import Tasks, failures_to
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.host.machine import own_account
 from peercron.version import __version__
-from peercron.worker import output_files
 from peercron.worker.connections import ConnectFailed, Connector
 from peercron.worker.host_faults import HostFaults
 from peercron.worker.identity import IdentityFile
 from peercron.worker.injected_dependencies import WorkerDependencies
-from peercron.worker.output_deliveries import OutputDeliveries
-from peercron.worker.output_limits import OutputLimits
+from peercron.worker.outputs import output_files
+from peercron.worker.outputs.output_deliveries import OutputDeliveries
+from peercron.worker.outputs.output_limits import OutputLimits
 from peercron.worker.received_assignments import ReceivedAssignments
 from peercron.worker.reports import Reports
 from peercron.worker.session import ForOwner, WorkerSession

@@ -14,16 +14,16 @@ from typing import Any, TypeVar
 import pytest
 from click.testing import CliRunner, Result
 
+from peercron.background.tasks import BackgroundTasks
 from peercron.cli.root import cli
 from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
-from peercron.daemon.background.tasks import BackgroundTasks
-from peercron.daemon.http.app import serve
+from peercron.http_api.app import serve
 from peercron.system.config.settings import load
-from tests.daemon.http.conftest import NOW_MS, FakeNode
+from tests.http_api.conftest import NOW_MS, FakeNode
 from tests.reserved_ports import free_port
 
 T = TypeVar("T")

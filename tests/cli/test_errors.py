@@ -13,8 +13,8 @@ import pytest
 from peercron.cli.errors import print_error
 from peercron.cli.options import Options
 from peercron.client.errors import error_of
-from peercron.daemon.http.port import tls_required_response
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
+from peercron.http_api.server.port import tls_required_response
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
 

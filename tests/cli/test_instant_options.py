@@ -15,7 +15,7 @@ from peercron.cli.root import cli
 from peercron.clock import SystemClock
 from peercron.units import parse_instant_ms
 from tests.cli.conftest import Shell
-from tests.daemon.http.conftest import NOW_MS
+from tests.http_api.conftest import NOW_MS
 
 BERLIN = ("--tz", "Europe/Berlin")
 TRUE = ("--shell", "true")

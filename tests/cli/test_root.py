@@ -36,7 +36,7 @@ HEAVY = {
     "asyncio",
     "rich",
     "peercron.node",
-    "peercron.daemon.http",
+    "peercron.http_api",
 }
 PROGRAM = """
 import sys

@@ -12,8 +12,8 @@ from peercron.cli.service_steps import print_steps_of_error
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
-from peercron.core.service_steps import advised, change_setting
 from peercron.errors import PeercronError
+from peercron.system.service_steps import advised, change_setting
 from tests.cli.conftest import Shell
 
 RESTART, SEE_LOG = "sudo systemctl restart peercron", "sudo journalctl -u peercron"

@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 
+from peercron.background.tasks import BackgroundTasks
 from peercron.client.loop_thread import LoopThread
 from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
-from peercron.daemon.background.tasks import BackgroundTasks
-from peercron.daemon.http.app import serve
+from peercron.http_api.app import serve
 from peercron.system.config.settings import load
-from tests.daemon.http.conftest import NOW_MS, FakeNode, site, start_site
+from tests.http_api.conftest import NOW_MS, FakeNode, site, start_site
 from tests.reserved_ports import free_port
 
 __all__ = ["site", "start_site"]

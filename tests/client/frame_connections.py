@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peercron.client import Client
 from peercron.client.frame_connections import FrameConnection
-from tests.daemon.http.conftest import Site
+from tests.http_api.conftest import Site
 
 
 async def frames_to(client: Client, site: Site) -> FrameConnection:

@@ -15,7 +15,8 @@ from peercron import errors
 from peercron.client import Change, Client, Entry
 from peercron.client.blocking_connection import Answer
 from peercron.client.request_encoding import Request
-from peercron.core.apply import idempotency, shared_state_history
+from peercron.core.apply import idempotency
+from peercron.core.apply.coordination import shared_state_history
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.event_log import EventLog
@@ -24,7 +25,7 @@ from peercron.errors import Compacted, ConfigError, NoLeader, OutcomeUnknown, Pe
 from peercron.formats.api.credentials import digest_of, fresh_token, run_credential
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
 from tests.core.builders import done
-from tests.daemon.http.conftest import Site, StartSite
+from tests.http_api.conftest import Site, StartSite
 
 pytestmark = pytest.mark.usefixtures("idle_time")
 
@@ -139,7 +140,7 @@ async def test_a_watch_from_the_index_of_a_list_misses_nothing(client: Client) -
 
 
 async def test_a_watch_resumes_at_another_node(start_site: StartSite, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.daemon.http.streaming.HEARTBEAT_S", 0.01)
+    monkeypatch.setattr("peercron.http_api.responses.streaming.HEARTBEAT_S", 0.01)
     first, second = await start_site(), await start_site("n2")
     async with Client([first.url, second.url]) as client:
         watched = client.state.watch(after=first.node.state.index)
@@ -167,7 +168,7 @@ async def test_a_watch_that_is_too_far_behind_raises_compacted(
 
 
 async def test_events_resume_at_another_node(start_site: StartSite, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.daemon.http.streaming.HEARTBEAT_S", 0.01)
+    monkeypatch.setattr("peercron.http_api.responses.streaming.HEARTBEAT_S", 0.01)
     first, second = await start_site(), await start_site("n2")
     async with Client([first.url, second.url]) as client:
         events = client.events(after=str(first.node.state.index), kinds=["pool"], name="db")

@@ -20,15 +20,15 @@ from peercron.core.commands.leases import ExpireLease
 from peercron.core.commands.locks import ReleaseLock
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.tokens import Scope
-from peercron.daemon.http import app
-from peercron.daemon.http.app import ROUTES
-from peercron.daemon.http.routes.coordination import websocket_requests as server_frames
 from peercron.errors import Busy, ConfigError, LeaseLost, OutcomeUnknown, Refused
 from peercron.formats.api.credentials import digest_of, fresh_token
 from peercron.formats.api.frames import PATH, RequestFrame, Requests
-from peercron.node import disconnects, lock_waiters
+from peercron.http_api import app
+from peercron.http_api.app import ROUTES
+from peercron.http_api.routes.coordination import websocket_requests as server_frames
+from peercron.node.coordination import disconnects, lock_waiters
 from tests.client.frame_connections import frames_to, requests_of
-from tests.daemon.http.conftest import Site, StartSite
+from tests.http_api.conftest import Site, StartSite
 
 pytestmark = pytest.mark.usefixtures("idle_time")
 

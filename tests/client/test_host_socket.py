@@ -20,19 +20,19 @@ from peercron.client.blocking_connection import Connection
 from peercron.client.launcher import node_socket
 from peercron.client.launcher.request_frames import LENGTHS, OPENING, PROTOCOL, REQUEST_BYTES_MAX
 from peercron.client.node_directory import NodeRecord, write_record
-from peercron.core.apply import message_queues
+from peercron.core.apply.queues import message_queues
 from peercron.core.model.tokens import Scope
-from peercron.daemon.http.route_table import ROUTES
-from peercron.daemon.requests import calls, summaries
 from peercron.daemon.signals import Signals
 from peercron.embedded.host_node import request_connections
 from peercron.embedded.host_node.connections import Connections
 from peercron.errors import NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.formats.api.caller_headers import MINIMAL
+from peercron.http_api.requests import calls, summaries
+from peercron.http_api.route_table import ROUTES
 from peercron.jobs.cluster_queues import ClusterQueues
 from peercron.jobs.interfaces import Options
-from tests.daemon.http.conftest import start_site  # noqa: F401 - a fixture
-from tests.daemon.http.test_auth import create_token
+from tests.http_api.auth.test_auth import create_token
+from tests.http_api.conftest import start_site  # noqa: F401 - a fixture
 from tests.polling import until
 
 ITEMS, SECRET = "/v1/queues/default/q/items", "5a" * 32

@@ -16,7 +16,7 @@ from peercron.core.commands.locks import ReleaseLock
 from peercron.errors import LeaseLost, NoLeader, Refused, Unreachable
 from tests.client.refused_addresses import REFUSING
 from tests.client.stalling_proxy import held_answers
-from tests.daemon.http.conftest import Site, StartSite
+from tests.http_api.conftest import Site, StartSite
 
 pytestmark = pytest.mark.usefixtures("idle_time")
 

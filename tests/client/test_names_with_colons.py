@@ -11,11 +11,11 @@ import pytest
 
 from peercron import Job
 from peercron.client import Client
-from peercron.daemon.http import app
 from peercron.errors import ConfigError, Refused
+from peercron.http_api import app
 from peercron.testing import LocalCluster
 from tests.client.frame_connections import frames_to
-from tests.daemon.http.conftest import Site
+from tests.http_api.conftest import Site
 
 pytestmark = pytest.mark.usefixtures("idle_time")
 

@@ -12,13 +12,13 @@ from peercron.cli.options import Options
 from peercron.client import Client, Connection, own_cluster, pins
 from peercron.client.application import Location
 from peercron.client.connection import AsyncConnection, Finder
-from peercron.core.service_steps import change_setting, steps_of
 from peercron.errors import ConfigError, Unreachable
 from peercron.formats.api.credentials import run_credential
 from peercron.system.net.tls import pinned_authority
 from peercron.system.net.tls.pinned_authority import ANSWER_BYTES_MAX, PATH, authorities_in
 from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.redaction.secret_forms import forms_of
+from peercron.system.service_steps import change_setting, steps_of
 from tests.client.recording_server import BARE, issued, serving, token_of
 from tests.client.refused_addresses import REFUSING
 

@@ -12,7 +12,7 @@ import pytest
 from peercron.client import Client
 from peercron.core.commands.leases import ExpireLease
 from peercron.errors import LeaseLost, Refused, Unreachable
-from tests.daemon.http.conftest import Site
+from tests.http_api.conftest import Site
 
 pytestmark = pytest.mark.usefixtures("idle_time")
 

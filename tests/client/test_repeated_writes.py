@@ -10,8 +10,8 @@ from peercron.client.blocking_connection import Answer, Connection
 from peercron.client.connection import AsyncConnection
 from peercron.client.request_encoding import Request
 from peercron.clock import ManualClock
-from peercron.daemon.requests.errors import STATUS
 from peercron.errors import NoLeader, OutcomeUnknown, Refused, Unreachable
+from peercron.http_api.requests.errors import STATUS
 from peercron.jobs import cluster_queues
 from peercron.jobs.interfaces import Options
 from tests.manual_time_loop import run_in_manual_time

@@ -16,7 +16,7 @@ from peercron.core.commands.leases import CloseClient, ExpireLease
 from peercron.core.commands.locks import ReleaseLock
 from peercron.core.model.leases import LeaseKind
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused
-from tests.daemon.http.conftest import Site, StartSite
+from tests.http_api.conftest import Site, StartSite
 from tests.polling import until
 
 pytestmark = pytest.mark.usefixtures("idle_time")

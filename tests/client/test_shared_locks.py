@@ -14,7 +14,7 @@ import pytest
 from peercron.client import Client, Lock
 from peercron.core.commands.locks import ReleaseLock
 from peercron.errors import LeaseLost, PeercronError, Refused
-from tests.daemon.http.conftest import Site
+from tests.http_api.conftest import Site
 from tests.polling import until, until_idle
 
 pytestmark = pytest.mark.usefixtures("idle_time")

@@ -14,10 +14,10 @@ import pytest
 from peercron.consensus import dialer, peer_connection
 from peercron.consensus import transport as transport_module
 from peercron.consensus.transport import PeerAdmission, Transport
-from peercron.core.service_steps import RESTART, SEE_LOG, ServiceStep, steps_of
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import FRAME_BYTES_MAX, NONCE_BYTES, Channel, Claim, Credentials, secret_key
 from peercron.formats.wire.untyped_msgpack import pack, unpack
+from peercron.system.service_steps import RESTART, SEE_LOG, ServiceStep, steps_of
 from tests.consensus.loopback_transports import HOST, KEY, Network, RecordingListener, ScriptedAdmission
 from tests.consensus.scripted_peer import ScriptedPeer
 from tests.polling import until

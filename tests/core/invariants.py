@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from itertools import pairwise
 
-from peercron.core.apply.revisions import weight
+from peercron.core.apply.jobs.revisions import weight
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.runs import RetryFlow

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from peercron.core import rules
-from peercron.core.apply.locks import waiters_by_client
+from peercron.core.apply.coordination.locks import waiters_by_client
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.locks import Grant, LockKind

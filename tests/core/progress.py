@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from dataclasses import fields
 
 from peercron.core.apply import apply
-from peercron.core.apply.attempt_grants import HURDLES
-from peercron.core.apply.runs import begin_waiting_flows
+from peercron.core.apply.runs.attempt_grants import HURDLES
+from peercron.core.apply.runs.runs import begin_waiting_flows
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.runs import PlaceRun

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-from peercron.core.apply.lost_time import go_on_after_lost_time
+from peercron.core.apply.restores.lost_time import go_on_after_lost_time
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.snapshot_restore import AbandonRestore, BeginRestore, StageSuccesses

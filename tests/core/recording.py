@@ -17,8 +17,8 @@ import msgpack
 
 from peercron.core import limits
 from peercron.core.apply import apply, apply_proposal
-from peercron.core.apply.raft_configuration import configure
-from peercron.core.apply.snapshot_restore import adopt
+from peercron.core.apply.members.raft_configuration import configure
+from peercron.core.apply.restores.snapshot_restore import adopt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.snapshot_restore import AdoptSnapshot

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from peercron.background.local_tasks import delete_expired_jobs
 from peercron.clock import ManualClock
 from peercron.core.apply import apply
 from peercron.core.apply.application_jobs import changes as change_numbers
@@ -27,11 +28,10 @@ from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.planner.planner import Planner
-from peercron.daemon.background.local_tasks import delete_expired_jobs
 from peercron.formats.jobspec.parse import read_job
 from peercron.formats.jobspec.render import render_job
-from peercron.views import application_jobs as views
-from tests.core.apply.test_snapshot_restore import restored
+from peercron.views.jobs import application_jobs as views
+from tests.core.apply.restores.test_snapshot_restore import restored
 from tests.core.builders import (
     HOUR,
     NOW,

@@ -12,7 +12,8 @@ import pytest
 
 from benchmarks.scale.memory_growth import SimulatedCluster, grown
 from peercron.core import apply
-from peercron.core.apply import ledger, runs
+from peercron.core.apply.runs import runs
+from peercron.core.apply.slots import ledger
 from peercron.core.planner import planner
 from peercron.core.queries.runs import lookups as run_queries
 from tests.core.invariants import violations

@@ -9,7 +9,7 @@ import pytest
 
 from peercron.core import apply as apply_package
 from peercron.core.apply import apply, apply_proposal
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import Command, Proposal
@@ -19,8 +19,8 @@ from peercron.core.feature_level import LEVEL, RELEASES, SINCE, level_of, object
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.core.reasons import stored, words
-from peercron.core.service_steps import RESTART, steps_of
 from peercron.core.stored_format import level_of_field, since
+from peercron.system.service_steps import RESTART, steps_of
 from peercron.views.missing_members import with_missing_members
 from tests.core.builders import code, done, info
 from tests.formats.wire.format_listing import replicated_types

@@ -17,8 +17,8 @@ from random import Random
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.apply.audit import apply_for
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.administration.audit import apply_for
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands import COMMANDS as DECLARED

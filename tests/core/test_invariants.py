@@ -13,9 +13,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from peercron.core import placement
-from peercron.core.apply import apply, attempts, due_slots, ledger, member_sessions, queue_deliveries, runs
-from peercron.core.apply import jobs as job
+from peercron.core.apply import apply
+from peercron.core.apply.jobs import jobs as job
+from peercron.core.apply.members import member_sessions
 from peercron.core.apply.modes import slice_mode
+from peercron.core.apply.queues import queue_deliveries
+from peercron.core.apply.runs import attempts, runs
+from peercron.core.apply.slots import due_slots, ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.model.message_queues import QueueIndex

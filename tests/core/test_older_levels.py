@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.command_result import Done
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.members import ExpireSession, OpenSession

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.apply import runs
+from peercron.core.apply.runs import runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.runs import RetryFlow, RunJob

@@ -21,7 +21,7 @@ from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.planner import Planner
 from peercron.core.planner.workers import WorkerPlanner
 from peercron.core.reconciler.assignments import assignments
-from tests.core.apply.test_snapshot_restore import restored
+from tests.core.apply.restores.test_snapshot_restore import restored
 from tests.core.builders import NOW, finished, internal_error, place, put
 from tests.core.invariants import History, violations
 from tests.core.progress import overlooked

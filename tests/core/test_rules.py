@@ -49,8 +49,8 @@ RELEASED = {
 COMPATIBILITY: dict[str, set[str]] = {
     "core/apply/__init__.py": {"level < levels.LEVEL", "level_of(command) > level"},
     "core/apply/feature_level.py": {"state.level > before"},
-    "core/apply/member_sessions.py": {"info.level < state.level", "member.info.level >= state.level"},
-    "core/apply/snapshot_restore.py": {"needed <= state.level"},
+    "core/apply/members/member_sessions.py": {"info.level < state.level", "member.info.level >= state.level"},
+    "core/apply/restores/snapshot_restore.py": {"needed <= state.level"},
     "core/feature_level.py": {
         "(annotation, choice.value) in SINCE",
         "(needed := level_of(command)) <= state.level",
@@ -70,18 +70,18 @@ COMPATIBILITY: dict[str, set[str]] = {
     },
     "core/queries/runs/packed_runs.py": {"level_of_field(field) > 2"},
     "core/validation/members.py": {"info.level < 1"},
-    "daemon/http/newer_keys.py": {"state.level < JOB_KEYS['shared_data'].since"},
+    "http_api/parsing/newer_keys.py": {"state.level < JOB_KEYS['shared_data'].since"},
     "formats/wire/snapshot_parts_reader.py": {"state.level > LEVEL"},
-    "node/cluster_status.py": {"level < LEVEL"},
-    "node/member_sessions.py": {"self._machine.state.level != self._level"},
-    "node/state_machine.py": {
+    "node/membership/cluster_status.py": {"level < LEVEL"},
+    "node/membership/member_sessions.py": {"self._machine.state.level != self._level"},
+    "node/replication/state_machine.py": {
         "feature_level.level_of(command) <= feature_level.SERVED_LEVEL",
         "info.level > feature_level.LEVEL",
         "level != before",
         "state.level > feature_level.LEVEL",
     },
-    "views/doctor/members.py": {"state.level < LEVEL"},
-    "views/doctor/workers.py": {"worker.info.level < state.level"},
+    "doctor/cluster/members.py": {"state.level < LEVEL"},
+    "doctor/cluster/workers.py": {"worker.info.level < state.level"},
 }
 #: Files whose levels are those of the log, of compression or of a quota.
 OTHER_LEVELS = {
@@ -178,7 +178,7 @@ def test_the_code_asks_for_each_rule_and_for_no_other() -> None:
 def modules_of_replay() -> set[str]:
     """Return the files that `apply` and the reader of snapshots import, directly or not."""
     found: set[str] = set()
-    todo = ["peercron.core.apply", "peercron.core.apply.raft_configuration", "peercron.formats.wire.snapshot"]
+    todo = ["peercron.core.apply", "peercron.core.apply.members.raft_configuration", "peercron.formats.wire.snapshot"]
     while todo:
         stem = PACKAGE.parent / todo.pop().replace(".", "/")
         for path in stem.with_suffix(".py"), stem / "__init__.py":

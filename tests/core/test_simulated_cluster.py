@@ -8,7 +8,8 @@ from traceback import format_exception
 
 import pytest
 
-from peercron.core.apply import apply, queue_deliveries
+from peercron.core.apply import apply
+from peercron.core.apply.queues import queue_deliveries
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob

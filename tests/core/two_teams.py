@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from peercron.core.access import rights_from
+from peercron.access.rights import rights_from
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.jobs import PutJob

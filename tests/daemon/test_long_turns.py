@@ -13,12 +13,12 @@ import uvloop
 
 from peercron.clock import ManualClock
 from peercron.daemon import long_turns
-from peercron.daemon.doctor.logged_warnings import RECENT_MS, logged_findings
-from peercron.daemon.doctor.node import long_turn_findings
-from peercron.daemon.http.route_table import ROUTES, route_names
 from peercron.daemon.long_turns import LOG_EVERY_S, LONG_S, LongTurnLog, Times
+from peercron.doctor.node.logged_warnings import RECENT_MS, logged_findings
+from peercron.doctor.node.node import long_turn_findings
+from peercron.http_api.route_table import ROUTES, route_names
 from peercron.system.telemetry.recent_warnings import LoggedProblem, extra_fields
-from peercron.views.doctor.finding import Severity
+from peercron.views.findings import Severity
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ import pytest
 from peercron.daemon import own_address
 from peercron.daemon.own_address import next_address, wait_for_address
 from peercron.errors import ConfigError
-from peercron.node.data_dir import DataDir, Identity
+from peercron.node.data_dir.data_dir import DataDir, Identity
 from peercron.system.config.address_finder import AddressFinder
 from peercron.system.config.settings import settings_source
 

@@ -13,14 +13,14 @@ from peercron.alerts.smtp import Receipt
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.model.alerts import ChannelKind
 from peercron.daemon import services as module
-from peercron.daemon.http import port
 from peercron.daemon.services import Services
+from peercron.http_api.server import port
 from peercron.node.history.history_file import Gap
 from peercron.system.late_imports import NotLoaded
 from peercron.system.net.address import split_address
-from tests.daemon.http import conftest
-from tests.daemon.http.conftest import free_port
-from tests.daemon.http.test_output_copies import ended_attempt
+from tests.http_api import conftest
+from tests.http_api.conftest import free_port
+from tests.outputs.copies.test_output_copies import ended_attempt
 
 site, start_site = conftest.site, conftest.start_site
 

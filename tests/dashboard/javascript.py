@@ -63,8 +63,8 @@ def check_types(folder: Path = DASHBOARD) -> str:
 
 
 def _api_types() -> Path:
-    from peercron.daemon.http.app import ROUTES
-    from peercron.daemon.http.openapi.document import document
+    from peercron.http_api.app import ROUTES
+    from peercron.http_api.openapi.document import document
 
     tool = installed() / ".bin/openapi-typescript"
     source, types = TOOLS / "api.json", TOOLS / "api.d.ts"

@@ -18,7 +18,7 @@ from typing import Any
 
 from benchmarks.scale.prepared_data_dirs import write_data_dirs
 from peercron.core.apply import apply, apply_proposal
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command, Proposal
@@ -48,7 +48,7 @@ from peercron.execution.outputs.output import text_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.api.credentials import digest_of
 from peercron.formats.jobspec.parse import read_job
-from peercron.node.data_dir import DataDir
+from peercron.node.data_dir.data_dir import DataDir
 from peercron.node.history.history_file import HistoryFile, Retention
 from peercron.node.injected_dependencies import HISTORY
 from peercron.version import __version__

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import peercron.dashboard
-from peercron.core.terminal_text import shown_line
+from peercron.system.text.terminal_text import shown_line
 from tests.dashboard.random_output import printable_characters, random_chunks, random_output
 
 pytestmark = [pytest.mark.browser, pytest.mark.skipif(shutil.which("node") is None, reason="needs Node.js")]

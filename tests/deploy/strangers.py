@@ -15,11 +15,11 @@ from pathlib import Path
 
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
-from peercron.daemon.http.route_table import ROUTES
 from peercron.errors import PeerRejected
 from peercron.formats.wire import worker_messages
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, credentials_of
 from peercron.formats.wire.untyped_msgpack import pack
+from peercron.http_api.route_table import ROUTES
 from peercron.system.net.address import host_in_proc
 from tests.e2e.netns import in_namespace
 from tests.e2e.websocket_client import WebSocket

@@ -13,10 +13,10 @@ import yaml
 from prometheus_client.core import Metric
 
 from peercron.core.cluster_state import ClusterState
-from peercron.daemon.http.routes.monitoring.metrics import MetricsRegistry
-from peercron.daemon.metrics.node import all_metrics
+from peercron.http_api.routes.monitoring.metrics import MetricsRegistry
+from peercron.metrics.node import all_metrics
 from peercron.system.config.settings import load
-from tests.daemon.http.conftest import NOW_MS, FakeNode
+from tests.http_api.conftest import NOW_MS, FakeNode
 from tests.style.project_tools import ROOT
 
 FOLDER = ROOT / "deploy" / "prometheus"

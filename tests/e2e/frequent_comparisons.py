@@ -2,7 +2,7 @@
 
 import runpy
 
-from peercron.node import early_snapshots, state_comparison
+from peercron.node.replication import early_snapshots, state_comparison
 
 if __name__ == "__main__":
     state_comparison.COMPARE_EVERY_S = state_comparison.RECHECK_EVERY_S = 0

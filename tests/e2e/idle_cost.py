@@ -15,7 +15,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from peercron.daemon.background import history_copier
+from peercron.node.history.copies import history_copier
 from tests.e2e.processes import Cluster, Node, cluster_in
 
 #: After this time, a new cluster has finished its election and its first snapshots. It has also read its history once

@@ -178,8 +178,8 @@ def _prepare() -> None:
     import peercron.cli.cluster.run_node
     import peercron.daemon.run
     import peercron.daemon.run_worker  # noqa: F401
-    from peercron.daemon.http.app import ROUTES
     from peercron.formats.wire.snapshot_parts_reader import Staging
+    from peercron.http_api.app import ROUTES
 
     for route in ROUTES:
         web.UrlDispatcher().add_resource(route.endpoint.path)

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.daemon.http.openapi_check import DOCUMENT
 from tests.e2e.openapi_tools.environment import installed
+from tests.http_api.openapi_check import DOCUMENT
 from tests.style.project_tools import ROOT
 
 NOBODY = 65534

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.daemon.http.openapi_check import DOCUMENT
 from tests.dashboard import javascript
 from tests.e2e.openapi_tools.environment import SOURCES, installed
 from tests.e2e.processes import cluster_in
+from tests.http_api.openapi_check import DOCUMENT
 from tests.style.project_tools import ROOT
 
 PAGE = (ROOT / "docs/reference/http.md").read_text(encoding="utf-8")

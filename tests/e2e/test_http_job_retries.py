@@ -9,7 +9,7 @@ from pathlib import Path
 from aiohttp import web
 
 from tests.e2e.processes import START_S, cluster_in
-from tests.execution import test_http_and_tcp_attempts as attempts
+from tests.execution.http_calls import test_http_and_tcp_attempts as attempts
 from tests.polling import until
 
 server = attempts.server  # a fixture

@@ -44,7 +44,7 @@ HASTE = """
 import sys, threading, time
 
 def hasten(module, name, value):
-    while not hasattr(found := sys.modules.get(f"peercron.daemon.background.{module}"), name):
+    while not hasattr(found := sys.modules.get(f"peercron.background.{module}"), name):
         time.sleep(0.01)
     setattr(found, name, value)
 
@@ -55,11 +55,11 @@ if "peercron.cli.host_node" in sys.orig_argv:
     hasten("output_retention", "REMOVE_EVERY_S", 1.0)
     threading.Thread(target=hasten, args=("alert_sender", "GATHER_MS", 0), daemon=True).start()
 """
-SERVER = ("aiohttp.web", "prometheus_client", "peercron.daemon.http.routes", "peercron.daemon.metrics")
+SERVER = ("aiohttp.web", "prometheus_client", "peercron.http_api.routes", "peercron.metrics")
 UNUSED = (
     *SERVER,
     *("aiohttp", "yarl", "multidict", "cryptography.hazmat", "rich", "smtplib", "http.client", "dotenv"),
-    *("peercron.alerts.senders", "peercron.daemon.overview", "peercron.daemon.background.history_pages"),
+    *("peercron.alerts.senders", "peercron.overview", "peercron.node.history.copies.history_pages"),
     *("peercron.embedded.node", "peercron.formats.api.cluster"),
 )
 
@@ -159,7 +159,7 @@ def test_the_node_goes_on_with_its_own_release_whatever_happens_to_its_environme
         shutil.rmtree(tmp_path / "venv")
     else:
         (installed / "version.py").write_text(f"__version__ = {version!r}")
-        for module in ("daemon/http/app.py", "execution/guardian/main.py"):
+        for module in ("http_api/app.py", "execution/guardian/main.py"):
             (installed / module).write_text("raise SystemExit('another release')")
         (app.folder / "wants-checkpoint").touch()
     done = command(app, "status", "--output", "json")

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.processes import PEERCRON, Cluster, Node, cluster_in, wait_for
-from tests.node.test_lost_history import HARMS, flush
+from tests.node.history.test_lost_history import HARMS, flush
 
 RUNS = 30
 REPAIR_S = 60

@@ -12,14 +12,14 @@ from types import SimpleNamespace
 import pytest
 
 from peercron.consensus.transport import Transport
-from peercron.daemon.http.interfaces import CLOCK
 from peercron.formats.api.credentials import root_credential, run_credential
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
 from peercron.formats.wire.untyped_msgpack import pack
+from peercron.http_api.interfaces import CLOCK
 from peercron.system.net import local_users
 from peercron.system.net.local_users import Sender, sender_of
-from tests.daemon.http.conftest import site, start_site  # noqa: F401 - fixtures
 from tests.e2e.processes import PEERCRON, START_S, cluster_in
+from tests.http_api.conftest import site, start_site  # noqa: F401 - fixtures
 from tests.polling import until
 from tests.reserved_ports import free_port
 

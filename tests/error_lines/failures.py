@@ -26,7 +26,7 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from peercron.views.error_lines import error_line
+from peercron.views.runs.error_lines import error_line
 from tests.e2e import postgres
 from tests.e2e.processes import Cluster, cluster_in, wait_for
 from tests.reserved_ports import free_port

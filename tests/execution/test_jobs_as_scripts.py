@@ -19,8 +19,8 @@ from textwrap import dedent
 
 import pytest
 
-from peercron.core.error_lines import find_error_line
 from peercron.execution.host_processes import find_process
+from peercron.system.text.error_lines import find_error_line
 from tests.execution.conftest import is_dead
 from tests.execution.test_job_classes import JobClassHarness
 from tests.polling import until

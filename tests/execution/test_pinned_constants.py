@@ -6,14 +6,8 @@ from types import ModuleType
 
 import pytest
 
-from peercron.execution import (
-    cgroups,
-    class_process,
-    constants,
-    flow_result_files,
-    http_redirects,
-    tcp_exchange,
-)
+from peercron.execution import cgroups, class_process, constants, flow_result_files
+from peercron.execution.http_calls import http_redirects, tcp_exchange
 from peercron.execution.outputs import copies as output_copies
 from peercron.execution.outputs import output
 from peercron.execution.outputs import search as output_search

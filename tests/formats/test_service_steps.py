@@ -11,7 +11,12 @@ from peercron.client.errors import error_of
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.reasons import coded
 from peercron.core.reasons.texts import TEXTS
-from peercron.core.service_steps import (
+from peercron.errors import NoLeader
+from peercron.formats.service_steps import received, step_views
+from peercron.formats.wire import worker_messages as wire
+from peercron.http_api.responses.errors import BadRequest, response_to
+from peercron.node.workers.admission import rejection
+from peercron.system.service_steps import (
     JOIN_ANEW,
     ServiceStep,
     advised,
@@ -19,11 +24,6 @@ from peercron.core.service_steps import (
     remove,
     steps_of,
 )
-from peercron.daemon.http.errors import BadRequest, response_to
-from peercron.errors import NoLeader
-from peercron.formats.service_steps import received, step_views
-from peercron.formats.wire import worker_messages as wire
-from peercron.node.workers.admission import rejection
 
 WORDS = "see its log, and restart it"
 STATED = [(), (ServiceStep("force_new_cluster", ("--role", "voter"), "member", "the voter b"), ServiceStep("later"))]

@@ -15,7 +15,7 @@ README_S_MAX, RUN_S_MAX, CHECK_S_MAX = 5 * 60, 20 * 60, 10 * 60
 #: The README's command has at least this share of the cases of the default tier.
 QUICK_SHARE_MIN = 0.9
 #: The budget of `.ci/check` is for this change, which adds a rule and touches a large file of `tests/e2e`.
-CHANGE_OF_CORE = ["peercron/core/apply/members.py", "peercron/core/rules.py"]
+CHANGE_OF_CORE = ["peercron/core/apply/members/members.py", "peercron/core/rules.py"]
 #: The steps of `.ci/run --all` that have the same overhead as those of `.ci/check`.
 STEPS_OF_CHECK = ("lint", "readme", "slow", "wheel")
 

@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-PURE = ("core", "views", "formats/jobspec", "formats/wire")
+PURE = ("core", "access", "views", "doctor/cluster", "formats/jobspec", "formats/wire")
 #: Long tests with very many random cases. Coverage must not depend on them.
 LEFT_OUT = ("tests/core/test_simulated_cluster.py", "tests/core/schedule/test_slots_oracle.py")
 #: The file in FOLDER with the coverage of each file of these packages.

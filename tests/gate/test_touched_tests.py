@@ -32,9 +32,9 @@ def test_a_file_leads_to_its_tests(changed, expected):
     ("changed", "test"),
     [
         ("peercron/core/rules.py", "tests/upgrade/test_recorded_commands.py"),
-        ("peercron/node/state_comparison.py", "tests/e2e/test_state_comparison.py"),
+        ("peercron/node/replication/state_comparison.py", "tests/e2e/test_state_comparison.py"),
         ("peercron/contrib/django/backend.py", "tests/style/test_import_cycles.py"),
-        ("peercron/formats/jobspec/schema.py", "tests/daemon/http/test_openapi.py"),
+        ("peercron/formats/jobspec/schema.py", "tests/http_api/openapi/test_openapi.py"),
         ("tests/dashboard/chromium.py", "tests/dashboard/test_cluster.py"),
     ],
 )
@@ -42,7 +42,9 @@ def test_a_file_also_leads_to_tests_that_do_not_import_it(changed, test):
     assert test in touched_tests.paths_for([changed])
 
 
-@pytest.mark.parametrize("changed", ["peercron/core/apply/attempts.py", "peercron/core/rules.py", "peercron/core/a.py"])
+@pytest.mark.parametrize(
+    "changed", ["peercron/core/apply/runs/attempts.py", "peercron/core/rules.py", "peercron/core/a.py"]
+)
 def test_each_change_of_the_core_gets_the_replay_and_real_nodes(changed):
     paths = touched_tests.paths_for([changed])
     assert sum(is_within(REPLAY, path) for path in paths) == 1

@@ -18,7 +18,7 @@ OF_ALL_SOURCE = [
     for name in ("docs", "function_length", "import_cycles", "literal_unpacking", "unsafe_imports")
 ]
 OF_JOB_KEYS = (
-    "tests/daemon/http/test_openapi.py",
+    "tests/http_api/openapi/test_openapi.py",
     "tests/style/test_public_types.py",
     "tests/teams/test_isolation.py::test_a_team_cannot_tell_whether_the_other_one_exists",
 )

@@ -18,7 +18,7 @@ from peercron.core.model.members import Role, Seat
 from peercron.core.model.tokens import KnownTokens
 from peercron.errors import DataDirError, NoLeader
 from peercron.node import node as node_module
-from peercron.node.data_dir import RETIRED, DataDir
+from peercron.node.data_dir.data_dir import RETIRED, DataDir
 from peercron.node.membership.rejoin import ENDED
 from peercron.node.node import Node
 from peercron.system.background_tasks import Tasks

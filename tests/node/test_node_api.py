@@ -20,8 +20,8 @@ from peercron.errors import NoLeader
 from peercron.errors import Refused as RefusedError
 from peercron.execution.interfaces import ImportedModule
 from peercron.node.api import NodeApi
-from peercron.node.change_waiters import StateWaiters
-from peercron.node.jobs_from_modules import ModuleResult
+from peercron.node.python_jobs.jobs_from_modules import ModuleResult
+from peercron.node.replication.change_waiters import StateWaiters
 from peercron.system.telemetry.counters import Gauges, LogRoom
 
 #: Written out instead of imported, so that these tests fail if the code changes the value.

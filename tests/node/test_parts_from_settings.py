@@ -13,7 +13,7 @@ from peercron.consensus.file_operations import FolderDisk
 from peercron.execution.interfaces import ExecutionConfig
 from peercron.formats.wire.frames import Credentials, secret_key
 from peercron.node import injected_dependencies
-from peercron.node.data_dir import DataDir, Identity
+from peercron.node.data_dir.data_dir import DataDir, Identity
 from peercron.node.history.history_file import Retention
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.system.config.settings import load

@@ -10,26 +10,23 @@ from typing import Any
 
 from peercron.core.limits import MEMBERS_MAX
 from peercron.execution.reconciler import health_reports, reconciler
-from peercron.node import (
-    client_leases,
-    cluster_status,
-    jobs_from_modules,
-    leader_requests,
-    member_sessions,
-    node,
-    planner_loop,
-    proposals,
-)
-from peercron.node import history_writer as history
+from peercron.node import node
+from peercron.node.coordination import client_leases
+from peercron.node.history import history_writer as history
+from peercron.node.leader import leader_requests, planner_loop
 from peercron.node.membership import (
     changes,
+    cluster_status,
     dead_removal,
     discovery,
     join,
     last_seen,
+    member_sessions,
     non_member_requests,
     own_membership,
 )
+from peercron.node.python_jobs import jobs_from_modules
+from peercron.node.replication import proposals
 from peercron.node.slice_mode import journal, reporter, runner
 
 EXPECTED: dict[ModuleType, dict[str, Any]] = {

@@ -7,7 +7,7 @@ import pytest
 from peercron.core.commands.shared_state import PutKey
 from peercron.errors import OutcomeUnknown
 from peercron.node import NodeApi
-from peercron.node.member_sessions import NodeSessions
+from peercron.node.membership.member_sessions import NodeSessions
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 

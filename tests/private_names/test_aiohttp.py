@@ -17,14 +17,14 @@ from aiohttp.typedefs import Handler
 from aiohttp.web_urldispatcher import UrlMappingMatchInfo
 from yarl import URL
 
-from peercron.daemon.http.connection_limits import Connection, Connections
-from peercron.daemon.http.subrequests import InnerRequest
+from peercron.http_api.server.connection_limits import Connection, Connections
+from peercron.http_api.server.subrequests import InnerRequest
 from tests.private_names.uses import guards, parameters
 
 SUBREQUESTS, PROXIES, LIMITS = (
-    "daemon/http/subrequests.py",
-    "daemon/http/reverse_proxies.py",
-    "daemon/http/connection_limits.py",
+    "http_api/server/subrequests.py",
+    "http_api/auth/reverse_proxies.py",
+    "http_api/server/connection_limits.py",
 )
 REQUEST = b"POST /outer/a%2Fb?x=1 HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Length: 5\r\n\r\nouter"
 LOG = logging.getLogger(__name__)
@@ -130,7 +130,7 @@ async def test_the_router_resolves_a_constructed_request() -> None:
     await during_a_request(check)
 
 
-@guards("daemon/http/write_fast_path.py", "aiohttp.web_urldispatcher.UrlMappingMatchInfo")
+@guards("http_api/server/write_fast_path.py", "aiohttp.web_urldispatcher.UrlMappingMatchInfo")
 async def test_a_match_is_made_of_the_path_parameters_and_the_route() -> None:
     async def check(request: web.Request) -> None:
         route = request.match_info.route
@@ -204,7 +204,7 @@ async def test_the_names_that_the_subclasses_add_are_free() -> None:
     await during_a_request(check)
 
 
-@guards("daemon/http/errors.py", "aiohttp.http.HttpProcessingError")
+@guards("http_api/responses/errors.py", "aiohttp.http.HttpProcessingError")
 @pytest.mark.parametrize(
     "request_bytes", [b"GET / HTTP/1.1\r\nno colon\r\n\r\n", b"GET /" + b"x" * 200 + b" HTTP/1.1\r\n"]
 )

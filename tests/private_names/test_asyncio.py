@@ -11,10 +11,10 @@ import pytest
 import trustme
 
 from peercron.daemon import long_turns
-from peercron.daemon.http.routes.cluster.worker_connections import READ_BYTES, _shrink_read_buffer
+from peercron.http_api.routes.cluster.worker_connections import READ_BYTES, _shrink_read_buffer
 from tests.private_names.uses import guards
 
-WORKER_CONNECTIONS = "daemon/http/routes/cluster/worker_connections.py"
+WORKER_CONNECTIONS = "http_api/routes/cluster/worker_connections.py"
 #: More than two small reads take, and less than a pair of sockets holds.
 CONTENT = bytes(range(256)) * 256
 

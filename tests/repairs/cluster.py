@@ -13,6 +13,7 @@ from typing import Any
 
 from click.testing import CliRunner, Result
 
+from peercron.background.tasks import BackgroundTasks
 from peercron.cli.root import cli
 from peercron.clock import ManualClock
 from peercron.core.apply import apply
@@ -26,12 +27,11 @@ from peercron.core.planner.planner import Planner
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.core.reconciler.spec_builder import build_spec
-from peercron.daemon.background.tasks import BackgroundTasks
-from peercron.daemon.http.app import serve
+from peercron.http_api.app import serve
 from peercron.system.config.settings import load
-from peercron.views.history import with_last_line
+from peercron.views.runs.history import with_last_line
 from tests.core.builders import info, internal_error
-from tests.daemon.http.conftest import FakeNode
+from tests.http_api.conftest import FakeNode
 from tests.repairs.manual_slots import HOUR
 from tests.repairs.model import Judge
 from tests.reserved_ports import free_port

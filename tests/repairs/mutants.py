@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import pytest
 
-from peercron.core.apply import runs
 from peercron.core.apply.alerts import edited_jobs as alerts
+from peercron.core.apply.runs import runs
 from peercron.core.placement import edited_jobs as placement
 from peercron.core.queries.flows import step_results as flow_step_results
 from peercron.core.queries.slots import admission

@@ -13,7 +13,7 @@ from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.node.member_sessions import NodeSessions
+from peercron.node.membership.member_sessions import NodeSessions
 from tests.sim.nodes.checker import check_attempts
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.copied_data import STOPS_S, copy_of

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from peercron.consensus.clock_offsets import ClockOffsets
-from peercron.core.apply import disconnected_attempts
+from peercron.core.apply.runs import disconnected_attempts
 from peercron.core.reconciler import lost_after
-from peercron.node.member_sessions import NodeSessions
+from peercron.node.membership.member_sessions import NodeSessions
 from tests.sim.nodes.days import scenes
 from tests.sim.nodes.days.course import UPGRADE_EVERY, DaysWork
 from tests.sim.nodes.mutants import Mutant, instead

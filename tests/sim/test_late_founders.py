@@ -20,8 +20,8 @@ from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.nodes.late_founders import real_problems
 from peercron.errors import NoLeader, Refused
 from peercron.formats.wire.codec import pack_proposal
-from peercron.node.first_token import FirstToken
-from peercron.node.late_founders import placeholder_proposals
+from peercron.node.membership.late_founders import placeholder_proposals
+from peercron.node.tokens.first_token import FirstToken
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import EVERY_SECOND, QuietCluster
 from tests.sim.nodes.previous_release import PREVIOUS, command_for, install_previous, install_this_version
@@ -118,7 +118,7 @@ def test_a_late_founder_of_the_previous_release_joins_and_its_upgrade_raises_the
 
 @pytest.mark.usefixtures("any_seed")
 def test_mutant_a_placeholder_with_the_newest_level_locks_that_founder_out() -> None:
-    with patch("peercron.node.late_founders.SERVED_LEVEL", LEVEL):
+    with patch("peercron.node.membership.late_founders.SERVED_LEVEL", LEVEL):
         scene = late_founder_of_the_previous_release()
     assert "upgrade it" in scene.late.api.status()["halted"]
 

@@ -12,7 +12,7 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
-from peercron.node.snapshot_restore import restore_snapshot
+from peercron.node.restores.snapshot_restore import restore_snapshot
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.recovery import recover, save
 from tests.sim.nodes.workers.hosts import WEB
@@ -235,7 +235,7 @@ def overlaps_after_a_lease_has_grown_in_lost_writes():
 @pytest.mark.parametrize("is_broken", [False, True])
 def test_an_attempt_of_the_old_cluster_counts_with_the_longest_lease(is_broken, monkeypatch) -> None:
     if is_broken:
-        monkeypatch.setattr("peercron.node.attempt_expiry.is_of_old_cluster", lambda *_: False)
+        monkeypatch.setattr("peercron.node.leader.attempt_expiry.is_of_old_cluster", lambda *_: False)
     assert overlaps_after_a_lease_has_grown_in_lost_writes() is is_broken
 
 

@@ -19,7 +19,7 @@ from peercron.core.model.members import MemberInfo
 from peercron.formats.wire.codec import pack_proposal
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
 from peercron.formats.wire.untyped_msgpack import pack, unpack
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.state_machine import StateMachine
 from tests.formats.wire.random_rows import COMMANDS
 from tests.sim.consensus_cluster import Member, World
 

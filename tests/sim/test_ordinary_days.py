@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 
 from peercron.consensus.clock_offsets import ClockOffsets
-from peercron.core.apply import attempt_grants, disconnected_attempts
+from peercron.core.apply.runs import attempt_grants, disconnected_attempts
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.jobs import Definition
@@ -24,11 +24,11 @@ from peercron.core.queries.attempts import repeated_runs
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reconciler import lost_after
 from peercron.execution.reconciler.reconciler import Reconciler
-from peercron.node import lease_length
-from peercron.node.attempt_expiry import AttemptExpiry
-from peercron.node.lease_length import LeaseLength
-from peercron.node.member_sessions import NodeSessions
-from peercron.node.planning import Planning
+from peercron.node.leader.attempt_expiry import AttemptExpiry
+from peercron.node.leader.planning import Planning
+from peercron.node.membership import lease_length
+from peercron.node.membership.lease_length import LeaseLength
+from peercron.node.membership.member_sessions import NodeSessions
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 from tests.sim.nodes.mutants import instead

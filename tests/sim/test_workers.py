@@ -7,7 +7,7 @@ import pytest
 from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.policies import Mode
-from peercron.node.snapshot_restore import restore_snapshot
+from peercron.node.restores.snapshot_restore import restore_snapshot
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.recovery import recover, save
 from tests.sim.nodes.run import plan_of, run

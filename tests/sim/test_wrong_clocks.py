@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from peercron.consensus.clock_offsets import ClockOffsets
-from peercron.core.apply import due_slots
 from peercron.core.apply.rewinds import rewind_time
+from peercron.core.apply.slots import due_slots
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.model.jobs import Definition
@@ -16,9 +16,9 @@ from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
 from peercron.core.queries.runs.lookups import entries_of
 from peercron.node import Node
-from peercron.node.rewinds import AutomaticRewinds
+from peercron.node.leader.rewinds import AutomaticRewinds
+from peercron.node.replication.state_machine import StateMachine
 from peercron.node.slice_mode import runner
-from peercron.node.state_machine import StateMachine
 from tests.sim.nodes.clients import Clients, commit
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.faultless_cluster import quiet_plan

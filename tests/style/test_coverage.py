@@ -1,4 +1,4 @@
-"""The tests of `core`, `views`, `jobspec` and `wire` cover nearly every line and branch of these packages."""
+"""The tests of the pure packages cover nearly every line and branch of them."""
 
 from __future__ import annotations
 

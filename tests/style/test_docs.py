@@ -23,13 +23,13 @@ from benchmarks.suite.page import README_BEGIN, README_END
 from peercron.cli.root import cli
 from peercron.core import limits
 from peercron.core.model.alerts import ProblemKind
-from peercron.daemon.http.app import BODY_BYTES_MAX
 from peercron.execution import constants as execution_limits
 from peercron.formats.jobspec.inner_tables import Table
 from peercron.formats.jobspec.keys import split_annotation
 from peercron.formats.jobspec.parse import read_document
 from peercron.formats.jobspec.schema import DOCUMENT_KEYS, TASK_KEYS, JobTable
 from peercron.formats.jobspec.scripts import insert_script_files
+from peercron.http_api.app import BODY_BYTES_MAX
 from peercron.system.config import settings
 from tests.style.docs_pages import PAGES, code_blocks
 from tests.style.project_tools import ROOT
@@ -38,7 +38,7 @@ from tests.style.write_reference import pages
 #: A row of a table in docs/reference/job-keys.md: | `key` | type | default | example | meaning |
 _KEY_ROW = re.compile(r"^\| `([a-z][\w.]*)` \|[^|\n]*\|([^|\n]*)\|([^|\n]*)\|[^|\n]*\|$", re.MULTILINE)
 _CODE_SPAN = re.compile(r"`([^`]+)`")
-#: A path such as `peercron/core/limits.py`, `tests/sim` or `peercron/daemon/http/routes/*.py`.
+#: A path such as `peercron/core/limits.py`, `tests/sim` or `peercron/http_api/routes/*.py`.
 _PROJECT_PATH = re.compile(r"^(?:peercron|tests|benchmarks|deploy)/[\w./*-]*$")
 #: A program of the project, such as `python -m tests.e2e.soak` or `tests.e2e.soak --minutes 3`.
 _MODULE = re.compile(r"(?:python -m |`)((?:tests|benchmarks)\b[\w.]*)(?![\w./])")

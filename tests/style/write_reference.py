@@ -23,16 +23,16 @@ from peercron.cli.root import COMMANDS, cli
 from peercron.cli.service import commands as service
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
-from peercron.daemon.http.openapi.document import TAG_OF
-from peercron.daemon.http.openapi.errors import STATUSES, codes_of
-from peercron.daemon.http.routes.monitoring.metrics import MetricsRegistry
-from peercron.daemon.metrics.cluster import cluster_metrics
-from peercron.daemon.metrics.node import all_metrics
-from peercron.daemon.requests.errors import title_of
+from peercron.http_api.openapi.document import TAG_OF
+from peercron.http_api.openapi.errors import STATUSES, codes_of
+from peercron.http_api.requests.errors import title_of
+from peercron.http_api.routes.monitoring.metrics import MetricsRegistry
+from peercron.metrics.cluster import cluster_metrics
+from peercron.metrics.node import all_metrics
 from peercron.system.config.fields import FIELDS
 from peercron.system.config.settings import load
-from tests.daemon.http.conftest import NOW_MS, FakeNode
-from tests.daemon.http.openapi_check import DOCUMENT
+from tests.http_api.conftest import NOW_MS, FakeNode
+from tests.http_api.openapi_check import DOCUMENT
 from tests.style.project_tools import ROOT
 from tests.style.python_api_page import python_api
 

@@ -23,12 +23,15 @@ from aiohttp import web
 from yarl import URL
 
 from peercron.alerts.services.webhook import body_of
+from peercron.background import tasks
+from peercron.background.alerts.alert_sender import AlertSender
+from peercron.background.alerts.problem_watcher import ProblemWatcher
 from peercron.clock import ManualClock
 from peercron.core.apply import apply
+from peercron.core.apply.administration.audit import apply_for
 from peercron.core.apply.alerts.problems import forget_node
-from peercron.core.apply.audit import apply_for
 from peercron.core.apply.idempotency import answer_once
-from peercron.core.apply.raft_configuration import forget_if_removed
+from peercron.core.apply.members.raft_configuration import forget_if_removed
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
@@ -40,25 +43,22 @@ from peercron.core.model.history_rows import AuditEntry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import Scope
 from peercron.core.planner.planner import Planner
-from peercron.daemon.background import tasks
-from peercron.daemon.background.alert_sender import AlertSender
-from peercron.daemon.background.problem_watcher import ProblemWatcher
-from peercron.daemon.http.app import make_app
-from peercron.daemon.http.auth import TOKEN_SYNC
-from peercron.daemon.http.connection_limits import CONNECTIONS
-from peercron.daemon.http.polled_results import REUSED_RESULTS
-from peercron.daemon.overview.reused_results import ReusedResults
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.api import frames
 from peercron.formats.api.credentials import digest_of
 from peercron.formats.outputs.packing import pack
 from peercron.formats.outputs.pieces import Piece
 from peercron.formats.wire.worker_messages import OutputPiece
+from peercron.http_api.app import make_app
+from peercron.http_api.auth.auth import TOKEN_SYNC
+from peercron.http_api.responses.polled_results import REUSED_RESULTS
+from peercron.http_api.server.connection_limits import CONNECTIONS
 from peercron.node.history.audit_table import AuditBatch
+from peercron.overview.reused_results import ReusedResults
 from peercron.system.config.settings import load
-from peercron.views.history import with_last_line
+from peercron.views.runs.history import with_last_line
 from tests.core.builders import info, internal_error
-from tests.daemon.http.conftest import NOW_MS, FakeNode
+from tests.http_api.conftest import NOW_MS, FakeNode
 from tests.proxy_secret import proxy_secret_in
 from tests.teams.memory_loop import MemoryLoop
 from tests.teams.requests import Answer, Request

@@ -20,20 +20,21 @@ from types import CodeType, FunctionType
 from unittest.mock import patch
 
 import peercron
+from peercron.access.visible_events import CHANGES_BY_NAME, SEES
+from peercron.access.visible_state import LISTED
 from peercron.alerts.team_notices import Shown
-from peercron.daemon.http.interfaces import node_of
-from peercron.daemon.http.request_parameters import with_namespace
 from peercron.errors import PeercronError
-from peercron.views.visible_events import CHANGES_BY_NAME, SEES
-from peercron.views.visible_state import LISTED
+from peercron.http_api.interfaces import node_of
+from peercron.http_api.parsing.request_parameters import with_namespace
 from tests.teams.plays import Broken
 from tests.teams.story import CASES, FAMILIES, Story, story
 from tests.teams.team import ADMIN
 
 PACKAGE = Path(peercron.__file__).parent
-SEARCHED = ("core/access.py", "daemon/http/**/*.py", "daemon/overview/*.py", "views/**/*.py")
-SEARCHED += ("core/queries/**/*.py", "core/apply/triggers/*.py", "core/apply/job_file_uploads.py")
-SEARCHED += ("alerts/*.py", "daemon/background/alert_sender.py")
+SEARCHED = ("access/*.py", "http_api/**/*.py", "views/**/*.py", "doctor/cluster/*.py", "overview/**/*.py")
+SEARCHED += ("previews/**/*.py", "outputs/reading/*.py", "outputs/search/*.py", "core/queries/**/*.py")
+SEARCHED += ("core/apply/triggers/*.py", "core/apply/jobs/job_file_uploads.py")
+SEARCHED += ("alerts/*.py", "background/alerts/alert_sender.py")
 #: Modules in which each `yield` and each `raise` is a rule.
 RULES = re.compile(r"\w*access\.py|rights\.py|caller_limits\.py")
 

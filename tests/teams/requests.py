@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
-from peercron.daemon.http.route_table import ROUTES
+from peercron.http_api.route_table import ROUTES
 
 ENDPOINTS = {route.endpoint.id: route.endpoint for route in ROUTES}
 

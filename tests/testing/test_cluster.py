@@ -15,7 +15,7 @@ import pytest
 from peercron import Job, every
 from peercron.core.commands.runs import RunJob
 from peercron.errors import ConfigError, JobNotFound, LeaseLost, Refused
-from peercron.node.shared_state_feed import is_json
+from peercron.node.coordination.shared_state_feed import is_json
 from peercron.testing import LocalCluster, Stuck
 from peercron.testing.cluster import START
 

@@ -91,14 +91,14 @@ for row, name in ((ClusterState, "touched"), (Definition, "preference"), (Member
 
 from aiohttp import web  # noqa: E402
 
-from peercron.daemon.http.endpoints import serves_response  # noqa: E402
-from peercron.daemon.http.request_parameters import fresh_state, node_of  # noqa: E402
-from peercron.daemon.http.response import json_response  # noqa: E402
-from peercron.daemon.http.routes.monitoring import status  # noqa: E402
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, NotJson, Reads  # noqa: E402
-from peercron.node import early_snapshots  # noqa: E402
+from peercron.http_api.endpoints import serves_response  # noqa: E402
+from peercron.http_api.parsing.request_parameters import fresh_state, node_of  # noqa: E402
+from peercron.http_api.responses.response import json_response  # noqa: E402
+from peercron.http_api.routes.monitoring import status  # noqa: E402
 from peercron.node import node as nodes  # noqa: E402
 from peercron.node.injected_dependencies import NodeDependencies  # noqa: E402
+from peercron.node.replication import early_snapshots  # noqa: E402
 
 
 @serves_response(Endpoint[NoQuery, NotJson]("put_touch", "POST", "/v1/touched/{key}", Scope.DATA, Access.CLUSTER))

@@ -21,7 +21,7 @@ from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.runs.lookups import entries_of, recent_runs
 from peercron.formats.wire.untyped_msgpack import pack, unpack
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.state_machine import StateMachine
 from tests.consensus.replica_harness import Timing
 from tests.open_resources import AFTER_TEST
 

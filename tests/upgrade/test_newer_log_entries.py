@@ -22,7 +22,7 @@ from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld
 from peercron.formats.wire import codec
 from peercron.formats.wire.untyped_msgpack import pack, unpack
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.state_machine import StateMachine
 from tests.consensus.replica_harness import ReplicaHarness, command, voters
 from tests.core.state_digest import digest
 

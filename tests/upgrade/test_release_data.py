@@ -31,7 +31,7 @@ from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.reasons import first_code
 from peercron.formats.wire.codec import pack_proposal
 from peercron.formats.wire.snapshot import digest
-from peercron.node.late_founders import placeholder_proposals
+from peercron.node.membership.late_founders import placeholder_proposals
 from tests.style.project_tools import ROOT
 from tests.upgrade.release_data import RELEASES, Fixture, Member, Reopened, summary_of
 

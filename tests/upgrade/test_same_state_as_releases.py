@@ -12,7 +12,7 @@ from random import Random
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.apply.audit import apply_for
+from peercron.core.apply.administration.audit import apply_for
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refused, Verdict
 from peercron.core.commands import Command, Proposal

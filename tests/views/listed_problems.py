@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import AttemptState, RunState
+from peercron.doctor.cluster.problems import check_of, finding_of
 from peercron.node.history.failed_slots import Trouble
-from peercron.views.activity_report import ReportLine, problem_line
-from peercron.views.doctor.finding import Finding
-from peercron.views.doctor.problems import check_of, finding_of
-from peercron.views.history import known_rows
+from peercron.views.findings import Finding
+from peercron.views.problems.activity_report import ReportLine, problem_line
 from peercron.views.problems.problem import ListedProblem
 from peercron.views.problems.problem_list import Past, list_problems
+from peercron.views.runs.history import known_rows
 from tests.core.builders import NOW, SECOND, done, finished, fired, job, place
 
 

@@ -4,7 +4,7 @@ from copy import deepcopy
 
 from peercron.core.commands.secrets import DeleteSecret, ReencryptSecret, SetSecret
 from peercron.views.restored_secrets import secret_changes
-from tests.core.apply.test_secrets import ciphertext
+from tests.core.apply.administration.test_secrets import ciphertext
 from tests.core.builders import NOW, cluster, done
 
 

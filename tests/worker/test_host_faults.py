@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from peercron.formats.wire import worker_messages as wire
-from peercron.worker import host_faults, output_files, unsent_outputs
+from peercron.worker import host_faults
+from peercron.worker.outputs import output_files, unsent_outputs
 from tests.worker.stage import Stage, in_manual_time, now, until
 
 

@@ -24,7 +24,7 @@ from peercron.execution.probes.single_probe import Result
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.outputs.packing import has_known_end
 from peercron.formats.wire import worker_messages as wire
-from peercron.worker.output_files import REMOVE_EVERY_S
+from peercron.worker.outputs.output_files import REMOVE_EVERY_S
 from tests.manual_time_loop import call_at_once
 from tests.system.host.retention_mutant import ageing_by_the_wall_clock
 from tests.worker.stage import LoopClock, Stage, in_manual_time, until

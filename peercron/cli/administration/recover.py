@@ -18,9 +18,9 @@ from peercron.cli.options import common, options_of
 from peercron.cli.output import print_line, print_record
 from peercron.cli.service_steps import print_steps
 from peercron.clock import SystemClock
-from peercron.core.service_steps import JOIN_ANEW, RESTART, ServiceStep, steps_of
 from peercron.errors import DataDirError
 from peercron.system.host.systems import require_linux
+from peercron.system.service_steps import JOIN_ANEW, RESTART, ServiceStep, steps_of
 from peercron.units import counted, format_instant
 
 #: What a recovery from the log or from a backup does to the lost changes.
@@ -98,7 +98,7 @@ def recover(
         raise click.UsageError("give only one of --from-peers and --force-new-cluster")
     # Other commands must never load the consensus code, so the import contracts in pyproject.toml forbid an `import`
     # statement here. That is why this command uses `import_module`.
-    recovery = import_module("peercron.daemon.recovery")
+    recovery = import_module("peercron.daemon.recovery.recovery")
     try:
         request = _Request(recovery.node_directory(data_dir), backup_dir, "".join(chosen), force_new_cluster, confirm)
         return _carry_out(recovery, request)
@@ -134,7 +134,7 @@ def _carry_out(recovery: Any, request: _Request) -> int:
         recovery.request_recovery(request.data_dir)
         print_line("The running replica is asked to recover the cluster; its log says when it has done so.", err=True)
         return OK
-    damaged_data = import_module("peercron.daemon.damaged_data")
+    damaged_data = import_module("peercron.daemon.recovery.damaged_data")
     damage, has_given_up = "", False
     try:
         with closing(recovery.SurvivingMember(request.data_dir)) as survivor:

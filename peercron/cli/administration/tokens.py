@@ -18,11 +18,11 @@ from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import Column, Row, format_instant, print_line, print_message, print_record, print_rows
 from peercron.cli.service_steps import print_steps
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope, parse_scopes
-from peercron.core.service_steps import Action, ServiceStep
 from peercron.errors import OutcomeUnknown, PeercronError
 from peercron.formats.api import routes
 from peercron.formats.api.routes import checked_name
 from peercron.system.host.atomic_files import sync_folder
+from peercron.system.service_steps import Action, ServiceStep
 
 if TYPE_CHECKING:
     from peercron.formats.api.tokens import TokenView

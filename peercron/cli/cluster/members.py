@@ -14,10 +14,10 @@ from peercron.cli.cluster import handover
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
 from peercron.cli.output import Column, Row, print_line, print_message, print_record, print_rows, short_duration
 from peercron.cli.service_steps import print_steps
-from peercron.core.service_steps import JOIN, JOIN_ANEW
 from peercron.errors import PeercronError, Refused
 from peercron.formats.api import routes
 from peercron.formats.api.routes import checked_name
+from peercron.system.service_steps import JOIN, JOIN_ANEW
 from peercron.units import counted
 
 if TYPE_CHECKING:

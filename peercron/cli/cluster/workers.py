@@ -26,10 +26,10 @@ from peercron.cli.output import (
 from peercron.cli.pagination import pages
 from peercron.cli.service_steps import print_steps
 from peercron.core.names import DEFAULT_NAMESPACE
-from peercron.core.service_steps import JOIN_ANEW
 from peercron.errors import Refused
 from peercron.formats.api import routes
 from peercron.formats.api.routes import checked_name
+from peercron.system.service_steps import JOIN_ANEW
 from peercron.units import counted, format_duration
 
 if TYPE_CHECKING:

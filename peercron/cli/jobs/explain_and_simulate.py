@@ -120,7 +120,7 @@ def simulate(
 
     Simulates the jobs in FILE (jobs.toml), or with --cluster the jobs of the cluster.
     """
-    from peercron.views import schedule_simulator
+    from peercron.views.jobs import schedule_simulator
 
     if (file is None) is not cluster:
         raise click.UsageError("give either a FILE with jobs or --cluster")
@@ -160,7 +160,7 @@ def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...]
     from peercron.core.model.resources import DeclaredCalendar, DeclaredPool
     from peercron.formats.jobspec.hidden_values import with_made_up_values
     from peercron.formats.jobspec.parse import read_document
-    from peercron.views.schedule_simulator import simulated_cluster
+    from peercron.views.jobs.schedule_simulator import simulated_cluster
 
     jobs = open_files([file], options_of())
     with located_problems(jobs, options_of()):

@@ -16,8 +16,8 @@ from peercron.cli.pagination import pages
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.core.part_names import part_name
 from peercron.formats.api import routes
-from peercron.views.repair_texts import repair_text
-from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
+from peercron.views.problems.repair_texts import repair_text
+from peercron.views.runs.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
 
 if TYPE_CHECKING:
     from peercron.formats.api.runs import RunView, ShardSummary, ShardView

@@ -35,7 +35,7 @@ from peercron.cli.terminal.job_output import plain_output
 from peercron.core.run_notes import split_notes
 from peercron.formats.api import routes
 from peercron.units import counted
-from peercron.views.repair_texts import repair_text
+from peercron.views.problems.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

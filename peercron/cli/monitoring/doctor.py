@@ -13,15 +13,15 @@ from peercron.cli.monitoring.problems import VERDICTS
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import fitted, in_zone, print_message, print_record, print_rows, uses_colors
 from peercron.cli.terminal.job_output import plain_reason
-from peercron.core.service_steps import RESTART, SEE_LOG, advised, change_setting
 from peercron.formats.api import routes
+from peercron.system.service_steps import RESTART, SEE_LOG, advised, change_setting
 from peercron.system.text.control_characters import printable
 from peercron.units import counted
 
 if TYPE_CHECKING:
     from peercron.formats.api.cluster import Diagnosis, FindingView
     from peercron.formats.api.members import MemberView
-    from peercron.views.doctor.finding import Finding
+    from peercron.views.findings import Finding
 
 #: Extra time to wait for the answer, on top of --timeout. A node needs several seconds to check 100,000 jobs.
 ANSWER_S = 30.0
@@ -156,7 +156,7 @@ def _check_member(options: Options, row: MemberView, *, ask: bool) -> tuple[Diag
 def _http_on_loopback(row: MemberView) -> list[Finding]:
     """Return a finding for a member on another host whose HTTP address would lead to this host."""
     from peercron.system.net.address import is_local, is_loopback, split_address
-    from peercron.views.doctor.finding import warning
+    from peercron.views.findings import warning
 
     if not row["http"] or not is_loopback(split_address(row["http"])[0]) or is_local(split_address(row["address"])[0]):
         return []
@@ -170,7 +170,7 @@ def _http_on_loopback(row: MemberView) -> list[Finding]:
 def _ask_member(options: Options, row: MemberView) -> tuple[Diagnosis | None, list[Finding]]:
     from peercron.client import Connection
     from peercron.errors import PeercronError, Unreachable
-    from peercron.views.doctor.finding import critical, note
+    from peercron.views.findings import critical, note
 
     where, like = f"node {row['name']}", options.connection()
     scheme = "https" if options.addresses[0].startswith("https:") else "http"
@@ -188,7 +188,7 @@ def _ask_member(options: Options, row: MemberView) -> tuple[Diagnosis | None, li
 
 def _unreachable(row: MemberView, finding: Finding) -> Finding:
     """Return a single finding for a member whose peer port and HTTP port are both unreachable."""
-    from peercron.views.doctor.finding import critical
+    from peercron.views.findings import critical
 
     what = f"cannot connect from here to {row['address']} (peers) or {row['http']} (HTTP)"
     advice = advised("start the node; if it runs, see its log", SEE_LOG, RESTART)
@@ -198,7 +198,7 @@ def _unreachable(row: MemberView, finding: Finding) -> Finding:
 def _check_peer_port(row: MemberView) -> list[Finding]:
     """Try to connect to the member's peer port. Returns a finding if that fails."""
     from peercron.system.net.address import split_address
-    from peercron.views.doctor.finding import critical, note
+    from peercron.views.findings import critical, note
 
     host, port = split_address(row["address"])
     try:
@@ -215,7 +215,7 @@ def _check_peer_port(row: MemberView) -> list[Finding]:
 
 def leader_differences(answers: list[Diagnosis]) -> list[Finding]:
     """Return a finding if the nodes do not name the same leader."""
-    from peercron.views.doctor.finding import warning
+    from peercron.views.findings import warning
 
     leaders = dict.fromkeys(answer["leader"] for answer in answers if answer["leader"] is not None)
     named = "; ".join(f"{a['node']}: {a['leader'] or 'none'} (term {a['term']})" for a in answers)
@@ -231,7 +231,7 @@ def leader_differences(answers: list[Diagnosis]) -> list[Finding]:
 
 def zone_differences(answers: list[Diagnosis]) -> list[Finding]:
     """Return a finding if the nodes have different releases of the time zone data."""
-    from peercron.views.doctor.finding import warning
+    from peercron.views.findings import warning
 
     releases = {answer["node"]: answer["tzdata"] for answer in answers if answer.get("tzdata")}
     if len(set(releases.values())) < 2:

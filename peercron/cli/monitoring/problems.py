@@ -11,7 +11,7 @@ from peercron.errors import PeercronError
 from peercron.formats.api import routes
 from peercron.formats.service_steps import received
 from peercron.units import counted
-from peercron.views.repair_texts import repair_text
+from peercron.views.problems.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from peercron.client import Connection
@@ -88,7 +88,7 @@ def kind_text(kind: str, wording: Wording | None) -> str:
 
 def why_text(reason: str, error_line: str) -> str:
     """Return a reason with the error line, before the notes that follow the reason."""
-    from peercron.core.error_lines import with_error_line
+    from peercron.system.text.error_lines import with_error_line
 
     first = _NOTES.sub("", reason)
     error_line = "" if first.endswith(error_line) else error_line  # the reason of a Python job is its exception

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from peercron.core.service_steps import Action, ServiceStep, advised, change_setting
 from peercron.system.config.shared_settings import COMPARED, Shared
-from peercron.views.doctor.finding import Finding, note, warning
+from peercron.system.service_steps import Action, ServiceStep, advised, change_setting
+from peercron.views.findings import Finding, note, warning
 
 if TYPE_CHECKING:
     from peercron.formats.api.cluster import Diagnosis

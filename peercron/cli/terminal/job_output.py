@@ -11,7 +11,7 @@ def plain_output(output: str) -> str:
     >>> plain_output("10 %\r\x1b[31m100 %\x1b[m\ndone")
     '100 %\ndone'
     """
-    from peercron.core.terminal_text import shown_line
+    from peercron.system.text.terminal_text import shown_line
 
     return "\n".join(map(shown_line, output.split("\n")))
 
@@ -26,6 +26,6 @@ def plain_reason(reason: str) -> str:
     """
     if reason.isprintable():
         return reason
-    from peercron.core.terminal_text import printed_text
+    from peercron.system.text.terminal_text import printed_text
 
     return re.sub(r"[\t\n\r]+", " ", printed_text(reason)).strip()

@@ -15,68 +15,61 @@ from __future__ import annotations
 
 from functools import partial
 
-from peercron.core import feature_level as levels
-
 # These modules have the functions of the commands. Importing them fills APPLY.
-from peercron.core.apply import (  # noqa: F401
-    attempts,
-    audit,
-    backfill,
-    calendars,
-    cluster_pause,
-    disconnected_attempts,
-    due_slots,
-    health_results,
-    incoming_payloads,
-    job_file_uploads,
-    jobs,
-    leases,
-    locks,
-    member_sessions,
-    members,
-    merged_histories,
-    message_queues,
-    moved_calls,
-    namespace_purges,
-    namespaces,
-    placement_history,
-    placements,
-    pools,
-    queue_deliveries,
-    queue_item_runs,
-    runs,
-    secrets,
-    shared_state,
-    signature_defaults,
-    snapshot_restore,
-    tokens,
-    waiting_items,
-)
-from peercron.core.apply.alerts import (  # noqa: F401
-    channels,
-    pings,
-    problems,
-    reports,
-)
-from peercron.core.apply.application_jobs import claims, declarations  # noqa: F401
-from peercron.core.apply.audit import apply_for
+import peercron.core.apply.administration.audit
+import peercron.core.apply.administration.namespace_purges
+import peercron.core.apply.administration.namespaces
+import peercron.core.apply.administration.secrets
+import peercron.core.apply.administration.tokens
+import peercron.core.apply.alerts.channels
+import peercron.core.apply.alerts.pings
+import peercron.core.apply.alerts.problems
+import peercron.core.apply.alerts.reports
+import peercron.core.apply.application_jobs.claims
+import peercron.core.apply.application_jobs.declarations
+import peercron.core.apply.coordination.leases
+import peercron.core.apply.coordination.locks
+import peercron.core.apply.coordination.shared_state
+import peercron.core.apply.flows.dismissal
+import peercron.core.apply.flows.joins
+import peercron.core.apply.flows.retry_and_cancel
+import peercron.core.apply.jobs.job_file_uploads
+import peercron.core.apply.jobs.jobs
+import peercron.core.apply.jobs.signature_defaults
+import peercron.core.apply.members.health_results
+import peercron.core.apply.members.member_sessions
+import peercron.core.apply.members.members
+import peercron.core.apply.modes.contend
+import peercron.core.apply.modes.slice_mode
+import peercron.core.apply.pools.pools
+import peercron.core.apply.queues.message_queues
+import peercron.core.apply.queues.moved_calls
+import peercron.core.apply.queues.queue_deliveries
+import peercron.core.apply.queues.queue_item_runs
+import peercron.core.apply.queues.waiting_items
+import peercron.core.apply.restores.awaited_workers
+import peercron.core.apply.restores.merged_histories
+import peercron.core.apply.restores.snapshot_restore
+import peercron.core.apply.rewinds.rewind_time
+import peercron.core.apply.runs.attempts
+import peercron.core.apply.runs.disconnected_attempts
+import peercron.core.apply.runs.placement_history
+import peercron.core.apply.runs.placements
+import peercron.core.apply.runs.runs
+import peercron.core.apply.slots.backfill
+import peercron.core.apply.slots.backfill_reviews
+import peercron.core.apply.slots.calendars
+import peercron.core.apply.slots.cluster_pause
+import peercron.core.apply.slots.due_slots
+import peercron.core.apply.triggers.events
+import peercron.core.apply.triggers.incoming_payloads
+import peercron.core.apply.workers.reports
+import peercron.core.apply.workers.sessions  # noqa: F401
+from peercron.core import feature_level as levels
+from peercron.core.apply.administration.audit import apply_for
 from peercron.core.apply.declaration import APPLY
-from peercron.core.apply.flows import (  # noqa: F401
-    dismissal,
-    retry_and_cancel,
-)
 from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.idempotency import answer_once
-from peercron.core.apply.modes import (  # noqa: F401
-    contend,
-    slice_mode,
-)
-from peercron.core.apply.rewinds import rewind_time  # noqa: F401
-from peercron.core.apply.triggers import events  # noqa: F401
-from peercron.core.apply.workers import (  # noqa: F401
-    reports as worker_reports,
-)
-from peercron.core.apply.workers import sessions  # noqa: F401
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import COMMANDS, Command, Proposal

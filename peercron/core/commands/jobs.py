@@ -90,7 +90,7 @@ class ApplyJobs(Command):
     #: Pairs of (job key, an owner to add to `Job.released_by`).
     released: tuple[tuple[str, str], ...] = since(7, default=())
     #: Pairs of (key in `definitions`, `Job.default_per_node`). A job that is not listed keeps its value, unless the
-    #: edit makes the value outdated; see `apply.part_limits`.
+    #: edit makes the value outdated; see `apply.jobs.part_limits`.
     defaults_per_node: tuple[tuple[str, int], ...] = since(7, default=())
 
 

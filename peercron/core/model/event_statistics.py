@@ -164,7 +164,7 @@ class Statistics:
 
 
 def has_instant(run: Run) -> bool:
-    """Return whether a schedule created the run. The id of such a run ends with its slot (see `apply.ledger`)."""
+    """Return whether a schedule created the run. The id of such a run ends with its slot (see `apply.slots.ledger`)."""
     return not run.manual and run.id.rpartition("/")[2][:1].isdigit()
 
 

@@ -51,7 +51,7 @@ class HistoryRow:
     outputs: int | None = None
     #: True: the run of a call has ended with RetryLater, and the call runs again. Reports do not call that a failure.
     asks_retry: bool = False
-    #: Only in a row that comes from `apply`: the end of the output, in which `views.history` finds `last_line`.
+    #: Only in a row that comes from `apply`: the end of the output, in which `views.runs.history` finds `last_line`.
     output_tail: str = ""
 
 

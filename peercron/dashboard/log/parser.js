@@ -1,7 +1,7 @@
 // Turns the output of a program into lines of coloured text, as a terminal would show them. Uses no DOM.
 //
 // Only a line feed ends a line, and no sequence reaches beyond it. The server follows the same rules when it searches
-// (`core/terminal_text.py`), and a test compares the two.
+// (`system/text/terminal_text.py`), and a test compares the two.
 
 import { Style } from "./colours.js";
 import { LineEditor } from "./line_editor.js";

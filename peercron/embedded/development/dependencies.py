@@ -16,7 +16,7 @@ from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import ExecutionConfig, Executor
 from peercron.execution.probes.schedule import ProberProtocol
 from peercron.execution.probes.single_probe import Result
-from peercron.node.data_dir import DataDir, Identity
+from peercron.node.data_dir.data_dir import DataDir, Identity
 from peercron.node.injected_dependencies import Network, NodeDependencies, OnFinished, OnStarted
 from peercron.system.config.settings import Settings
 from peercron.system.config.timeouts import Timers

@@ -13,14 +13,14 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Final
 
+from peercron.background.tasks import BackgroundTasks
 from peercron.client.development_directory import SCRATCH, SERVING, try_lock, write_record
 from peercron.client.node_directory import DEVELOPMENT, NodeRecord
 from peercron.clock import SystemClock
-from peercron.daemon.background.tasks import BackgroundTasks
-from peercron.daemon.http.loopback_server import serving
 from peercron.embedded.development.dependencies import DevelopmentDependencies, DevelopmentSettings
 from peercron.execution.attached import messages
 from peercron.execution.attached.processes import AttachedProcesses
+from peercron.http_api.server.loopback_server import serving
 from peercron.node.api import NodeApi
 from peercron.node.node import Node
 from peercron.system.background_tasks import start_task

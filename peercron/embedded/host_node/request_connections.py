@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from peercron.client.launcher.request_frames import CLOSED, DECLINED, LENGTHS, REQUEST_BYTES_MAX, frame
 from peercron.clock import Clock
-from peercron.daemon.requests.local_requests import LocalRequests, Sent
+from peercron.http_api.requests.local_requests import LocalRequests, Sent
 from peercron.node.port import NodePort
 from peercron.system.host.open_files_limit import soft_limit
 

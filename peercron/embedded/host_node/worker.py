@@ -56,7 +56,9 @@ async def _report_skipped(
     """Return the keys of the skipped jobs that have moved to the module. If there are none, log the skipped jobs."""
     if not skipped:
         return []
-    from peercron.node.jobs_from_modules import compare_modules  # imported here, because most workers never need it
+    from peercron.node.python_jobs.jobs_from_modules import (
+        compare_modules,  # imported here, because most workers never need it
+    )
 
     owners = {each["job"]: each["module"] for each in skipped if each.get("module")}
     rivals = await compare_modules(
@@ -77,7 +79,9 @@ def _with_checked_pools(modules: list[ImportedModule]) -> list[ImportedModule]:
     tables = (table for each in modules if each.document for table in each.document["jobs"])
     if not any(isinstance(table.get("pool"), dict) for table in tables):
         return modules
-    from peercron.node.pools_from_modules import without_contradictions  # imported here, because few workers need it
+    from peercron.node.python_jobs.pools_from_modules import (
+        without_contradictions,  # imported here, because few workers need it
+    )
 
     return without_contradictions(modules)
 

@@ -14,7 +14,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from peercron.core.service_steps import RESTART, advised
 from peercron.errors import ConfigError, Problem
 from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian.protocol import encode
@@ -23,6 +22,7 @@ from peercron.first_use import lazy_pattern
 from peercron.system.host.atomic_files import write_atomically
 from peercron.system.host.file_status import exists, is_dir
 from peercron.system.host.references import SECRET_BYTES_MAX
+from peercron.system.service_steps import RESTART, advised
 
 log = logging.getLogger(__name__)
 

@@ -20,7 +20,6 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple, cast
 
-from peercron.core.error_lines import find_error_line
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import ClassTask
 from peercron.execution.constants import (
@@ -38,6 +37,7 @@ from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, Imported
 from peercron.execution.job_classes.reused_processes import ReusedProcesses
 from peercron.execution.job_classes.work import work_of
 from peercron.execution.memory_folder import folder_with_room
+from peercron.system.text.error_lines import find_error_line
 
 log = logging.getLogger(__name__)
 

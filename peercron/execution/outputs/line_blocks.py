@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from peercron.core.terminal_text import STRING_CHARS_MAX
+from peercron.system.text.terminal_text import STRING_CHARS_MAX
 
 #: The event loop waits while a thread is inside one call of `re` or `str`. So a block has about this size.
 BLOCK_BYTES: Final = 128 * 1024

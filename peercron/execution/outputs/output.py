@@ -7,7 +7,6 @@ import re
 from contextlib import suppress
 
 from peercron.clock import Clock, SystemClock
-from peercron.core.error_lines import KEPT_MARK, SEARCHED_BYTES_MAX, find_error_line, shortened
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.execution.constants import OUTPUT_CHUNK_BYTES
 from peercron.execution.outputs.backlog import Backlog
@@ -15,6 +14,7 @@ from peercron.execution.outputs.pieces import read_pieces, size_of
 from peercron.execution.outputs.segments import REST_IS_LOST, SegmentWriter
 from peercron.formats.outputs.short_form import END_BYTES_MAX
 from peercron.system.redaction.masking import Mask, MaskedStream
+from peercron.system.text.error_lines import KEPT_MARK, SEARCHED_BYTES_MAX, find_error_line, shortened
 
 #: After a failed write, the next try waits this long, because a full disk can be slow to refuse.
 RETRY_MS = 1_000

@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
 
-from peercron.core.error_lines import find_error_line
-from peercron.core.terminal_text import last_shown_line
 from peercron.execution.probes.limits import KILL_WAIT_S, OUTPUT_BYTES_MAX
 from peercron.system.host.open_files_limit import SOFT_AT_START
+from peercron.system.text.error_lines import find_error_line
+from peercron.system.text.terminal_text import last_shown_line
 
 #: Environment variables with these prefixes are not passed to commands. They hold the node's settings, including
 #: secrets.

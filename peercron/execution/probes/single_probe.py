@@ -19,7 +19,7 @@ from peercron.system.redaction.credentials import without_passwords
 from peercron.system.text.decoding import without_surrogates
 
 if TYPE_CHECKING:
-    from peercron.execution.http_client import ClientSession
+    from peercron.execution.http_calls.http_client import ClientSession
 
 
 class Result(NamedTuple):
@@ -46,7 +46,7 @@ class Prober:
         """
         try:
             if isinstance(probe, UrlProbe):
-                await load("peercron.execution.http_client")
+                await load("peercron.execution.http_calls.http_client")
             async with asyncio.timeout(timeout_s):
                 result = await self._look(probe, host)
         except TimeoutError:
@@ -78,7 +78,7 @@ class Prober:
                 return await self._in_thread(_file, path)
 
     async def _url(self, probe: UrlProbe) -> Result:
-        from peercron.execution import http_client as http
+        from peercron.execution.http_calls import http_client as http
 
         self._session = self._session or http.open_probe_session()
         return Result(*await http.probe_url(self._session, probe, self._threads))

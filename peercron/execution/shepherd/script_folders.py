@@ -34,7 +34,7 @@ KEPT_MAX: Final = 1_000
 MEASURED_ENTRIES_MAX: Final = 10_000
 #: Only the job's user may read the script.
 SCRIPT_MODE: Final = 0o500
-#: `core.error_lines` knows these parts of the path.
+#: `system.text.error_lines` knows these parts of the path.
 _PREFIX: Final = "peercron-run-"
 _INNER: Final = "bin"
 _KEPT_MODE: Final = stat.S_ISVTX | 0o700

@@ -8,5 +8,5 @@ IMPLIED_HEADER: Final = "Peercron-Implied-Namespace"
 OWN_HEADER: Final = "Peercron-Own-Namespace"
 #: Of a response: the instant at which the caller's access token expires. Only in the last week of a lasting token.
 EXPIRES_HEADER: Final = "Peercron-Token-Expires"
-#: The header of a request that the socket of a host may answer with fewer fields; see `daemon.requests.summaries`.
+#: The header of a request that the socket of a host may answer with fewer fields; see `http_api.requests.summaries`.
 MINIMAL: Final = {"Prefer": "return=minimal"}

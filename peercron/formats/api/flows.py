@@ -5,12 +5,12 @@ from typing import Annotated, Final, NotRequired, TypedDict
 import msgspec
 from msgspec import Meta
 
-from peercron.core.model.flow_states import FlowState, StepState
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import Access, Content, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Query, ValueOf
 from peercron.formats.api.parameters import After, Limit, QueryInstant, text
 from peercron.formats.api.repairs import RepairView
+from peercron.formats.flow_states import FlowState, StepState
 
 
 class StepView(TypedDict):

@@ -9,8 +9,8 @@ from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Mode, Overlap
 from peercron.core.model.script_names import name_of_copy
 from peercron.core.model.task_kinds import ApplicationTask, Background, CommandTask
 from peercron.core.model.triggers import EventTrigger, HookTrigger, QueueTrigger
-from peercron.core.schedule.in_words import likely_mistake
 from peercron.formats.jobspec.http_notes import notes_on_http
+from peercron.formats.jobspec.schedules.in_words import likely_mistake
 from peercron.formats.jobspec.secret_notes import notes_on_secrets
 from peercron.system.shell.background import note_on_detached_work
 from peercron.system.shell.escaped_percent import note_on_escaped_percent

@@ -75,7 +75,7 @@ class Key:
     type_text: str = ""
     default_text: str = ""
     #: True: the key stays within the job's team, or the team's workers carry it out. Any other key needs a rule in
-    #: `core.access`, and its cases in tests/teams/definitions.py.
+    #: `access.rights`, and its cases in tests/teams/definitions.py.
     within_team: bool = False
     #: True: the value is a duration. A number means seconds.
     duration: bool = False

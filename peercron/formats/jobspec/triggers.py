@@ -34,13 +34,13 @@ from peercron.core.model.triggers import (
     Trigger,
     timezone_of,
 )
-from peercron.core.schedule.dialect_hints import EVERY_MS_MAX, check_with_hints
-from peercron.core.schedule.in_words import date_texts
 from peercron.core.schedule.slots import unknown_zone
 from peercron.core.schedule.zones import offset_at, zone_in_any_case, zone_named
 from peercron.formats.jobspec.health_checks import probe_duration_ms, read_url_probe, render_url_probe
 from peercron.formats.jobspec.inner_tables import OnTable
 from peercron.formats.jobspec.problems import AddProblem, duration_ms, exactly_one_of
+from peercron.formats.jobspec.schedules.dialect_hints import EVERY_MS_MAX, check_with_hints
+from peercron.formats.jobspec.schedules.in_words import date_texts
 from peercron.formats.jobspec.schema import JOB_KEYS, TRIGGER_KEYS, JobTable
 from peercron.formats.jobspec.task_kinds import read_reference
 from peercron.system.net.address import join_address, split_address

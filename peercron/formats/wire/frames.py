@@ -21,9 +21,9 @@ from typing import Final
 
 import msgpack
 
-from peercron.core.service_steps import advised, change_setting
 from peercron.core.struct_rows import as_struct
 from peercron.errors import PeerRejected
+from peercron.system.service_steps import advised, change_setting
 
 #: The protocol versions that this build speaks. Neighbouring releases share at least one version.
 OLDEST_VERSION: Final = 1

@@ -14,8 +14,8 @@ from functools import lru_cache
 from typing import Final
 
 from peercron.core.model.secrets import KEY_ID_BYTES, NO_SCRYPT, NONCE_BYTES, WITHOUT_SCRYPT, Ciphertext
-from peercron.core.service_steps import advised, change_setting
 from peercron.system.host.references import Unresolved
+from peercron.system.service_steps import advised, change_setting
 
 #: Everybody who has a snapshot can test guesses of the cluster's secret against it.
 CLUSTER_SECRET_BYTES_MIN: Final = 32

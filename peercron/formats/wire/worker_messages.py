@@ -27,13 +27,13 @@ from peercron.core.model.task_kinds import Task
 from peercron.core.queries.pools.capacity import room_on
 from peercron.core.reconciler.assignments import Assignment, AttemptTerms, assignments, attempt_terms, is_stopping
 from peercron.core.reconciler.attempt_specs import AttemptSpec
-from peercron.core.service_steps import ServiceStep, steps_of
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
 from peercron.first_use import dataclass
 from peercron.formats.service_steps import received, step_views
 from peercron.formats.wire.codec import UnknownRow, encoder
 from peercron.formats.wire.strict_rows import strict_decoder
+from peercron.system.service_steps import ServiceStep, steps_of
 
 CONNECT_PATH: Final = "/v1/workers:connect"
 #: The largest message that a worker may send, and that a voter may send.

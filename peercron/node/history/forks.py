@@ -2,7 +2,7 @@
 
 A node that gives up its log keeps its history file, and notes its old member there. If it then joins another cluster,
 the part of the file that the two clusters may not share is a fork. Each node copies each fork once, from any member
-that has it; see `daemon.background.history_merger`. The table `forks` lists those that the file has.
+that has it; see `node.history.copies.history_merger`. The table `forks` lists those that the file has.
 """
 
 from __future__ import annotations

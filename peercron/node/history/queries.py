@@ -10,12 +10,12 @@ from typing import Any, Final, NamedTuple
 from peercron.core.model.history_rows import HistoryRow, Incident, NotedRuns, Repeats
 from peercron.core.model.runs import RunState
 from peercron.core.struct_rows import as_struct
-from peercron.core.terminal_text import last_shown_line
 from peercron.first_use import lazy_pattern
 from peercron.node.history.history_file import OWN_FLOW, DroppedRuns, Gap
 from peercron.node.history.ranges import Range
 from peercron.node.history.schema import IS_NOTED, MAY_BE_REPEATED, OUTCOMES, UNSERVED, columns_of_jobs
 from peercron.node.history.visible_rows import runs_around
+from peercron.system.text.terminal_text import last_shown_line
 
 _COLUMNS: Final = (
     "jobs.uid, jobs.key, runs.slot_ms, runs.name, manual, runs.outcome, reason, attempts, nodes, started_ms,"

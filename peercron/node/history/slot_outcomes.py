@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 
 from peercron.core.model.jobs import Job
 from peercron.core.queries.slots.outcomes import Outcome
-from peercron.core.service_steps import advised
 from peercron.node.history.queries import dropped_ms, gaps, too_old_ms
 from peercron.node.history.schema import OUTCOMES
+from peercron.system.service_steps import advised
 
 FOR_EVER_MS: Final = 1 << 60
 

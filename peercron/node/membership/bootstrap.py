@@ -15,9 +15,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import field
 from typing import Final
 
-from peercron.core.service_steps import RESTART, advised
 from peercron.core.struct_rows import as_struct
 from peercron.first_use import dataclass
+from peercron.system.service_steps import RESTART, advised
 
 #: After a node has announced a list of founders to another node, it must not announce a different list for this long.
 #: The other node needs this time to finish its round of questions, and to found the cluster.

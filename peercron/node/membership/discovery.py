@@ -14,21 +14,21 @@ from typing import Any, Final
 
 from peercron.consensus.transport import DIAL_TIMEOUT_S, UNPROVEN_MAX
 from peercron.core.limits import MEMBERS_MAX
-from peercron.core.service_steps import advised
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, credentials_of
 from peercron.formats.wire.untyped_msgpack import pack, unpack
+from peercron.node.data_dir.open_data_dir import discard_founding, never_took_part
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.bootstrap import Answer, Bootstrap, Found, Join, Member, Waiting
 from peercron.node.membership.non_member_requests import LOOK, ask_as_new_node, read
 from peercron.node.membership.rejoin import CLUSTER_SEEN
-from peercron.node.open_data_dir import discard_founding, never_took_part
 from peercron.system.config.settings import Settings
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import join_address, split_address
 from peercron.system.net.host_addresses import cannot_listen
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.net.tls.handshake_errors import is_without_tls, reason_of
+from peercron.system.service_steps import advised
 
 log = logging.getLogger(__name__)
 

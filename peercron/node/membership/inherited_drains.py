@@ -21,10 +21,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands.members import DrainMember
 from peercron.errors import DataDirError, NoLeader, ProposalError
-from peercron.node.data_dir import DataDir
+from peercron.node.data_dir.data_dir import DataDir
 from peercron.node.membership.successor import read_predecessor
-from peercron.node.proposals import Submit
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.proposals import Submit
+from peercron.node.replication.state_machine import StateMachine
 
 #: Timeout for reading a drain, and for writing one.
 DRAIN_S: Final = 5.0

@@ -9,11 +9,10 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from peercron.core.service_steps import advised
 from peercron.errors import ConfigError, PeerRejected, Problem, Refused
 from peercron.formats.service_steps import received
 from peercron.formats.wire.frames import credentials_of
-from peercron.node.data_dir import DataDir, Identity
+from peercron.node.data_dir.data_dir import DataDir, Identity
 from peercron.node.membership.inherited_drains import Inheritance, read_inheritance, store_inheritance
 from peercron.node.membership.non_member_requests import ask_as_new_node
 from peercron.system.config.settings import Settings
@@ -21,6 +20,7 @@ from peercron.system.net.address import is_local, split_address
 from peercron.system.net.host_addresses import cannot_listen, is_missing_address
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.net.tls.handshake_errors import reason_of
+from peercron.system.service_steps import advised
 
 log = logging.getLogger(__name__)
 

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from peercron.core.apply.disconnected_attempts import is_same_host
+from peercron.core.apply.runs.disconnected_attempts import is_same_host
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import Command
@@ -27,7 +27,7 @@ from peercron.core.struct_rows import as_struct
 from peercron.errors import NoLeader, PeerRejected, ProposalError
 from peercron.execution.outputs.output import without_text
 from peercron.formats.wire.codec import from_plain, to_plain
-from peercron.node.proposals import Submit
+from peercron.node.replication.proposals import Submit
 
 log = logging.getLogger(__name__)
 

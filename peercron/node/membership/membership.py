@@ -8,15 +8,15 @@ from typing import Final
 from peercron.clock import Clock
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
-from peercron.node.data_dir import Identity
-from peercron.node.leader_requests import LeaderRequests
+from peercron.node.data_dir.data_dir import Identity
+from peercron.node.leader.leader_requests import LeaderRequests
 from peercron.node.membership.changes import MembershipChanges
 from peercron.node.membership.dead_removal import DeadMemberRemoval
 from peercron.node.membership.inherited_drains import InheritedDrains
 from peercron.node.membership.last_seen import LastSeen
 from peercron.node.membership.member_data_dirs import incarnations
 from peercron.node.membership.own_membership import OwnMembership
-from peercron.node.proposals import Submit
+from peercron.node.replication.proposals import Submit
 from peercron.system.config.settings import Settings
 
 #: How long the leader waits for the removal of a dead member before it tries again.

@@ -10,13 +10,13 @@ from typing import Any, Final
 
 from peercron.consensus.tcp_connect import connect
 from peercron.consensus.transport import DIAL_TIMEOUT_S
-from peercron.core.service_steps import advised, change_setting
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import NONCE_BYTES, OTHER_SECRET, Channel, Credentials
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.system.net.address import split_address
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.net.tls.handshake_errors import is_without_tls, tls_errors
+from peercron.system.service_steps import advised, change_setting
 
 READ_BYTES: Final = 65_536
 #: The question whether a node belongs to a cluster.

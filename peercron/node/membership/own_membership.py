@@ -13,18 +13,18 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import refusal_of_release
 from peercron.core.model.members import Role, Seat
 from peercron.core.queries.nodes.late_founders import joined_member
-from peercron.core.service_steps import Action, ServiceStep, advised, change_setting, remove
 from peercron.errors import ProposalError, Refused
 from peercron.formats.service_steps import step_views
 from peercron.formats.wire.frames import Claim
-from peercron.node.data_dir import Identity, cluster_name, is_of_copy
-from peercron.node.late_founders import runs_old_release
-from peercron.node.leader_requests import LeaderRequests
+from peercron.node.data_dir.data_dir import Identity, cluster_name, is_of_copy
+from peercron.node.leader.leader_requests import LeaderRequests
 from peercron.node.membership import last_reports
 from peercron.node.membership.bootstrap import Member
 from peercron.node.membership.inherited_drains import InheritedDrains
+from peercron.node.membership.late_founders import runs_old_release
 from peercron.system.config.settings import Settings
 from peercron.system.net.address import split_address
+from peercron.system.service_steps import Action, ServiceStep, advised, change_setting, remove
 
 log = logging.getLogger(__name__)
 

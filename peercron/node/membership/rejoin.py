@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from peercron.errors import DataDirError
-from peercron.node.data_dir import DataDir, Identity
+from peercron.node.data_dir.data_dir import DataDir, Identity
 from peercron.node.history.forks import Author
 from peercron.node.history.history_file import note_old_author
 from peercron.node.injected_dependencies import NodeDependencies

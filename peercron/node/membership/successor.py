@@ -12,7 +12,7 @@ import msgspec
 
 from peercron.core.row_copies import replace
 from peercron.errors import ConfigError, Problem
-from peercron.node.data_dir import DataDir
+from peercron.node.data_dir.data_dir import DataDir
 from peercron.system.config.settings import Settings
 
 #: Name of the file in the data directory that describes the old member. It exists until the node has joined.

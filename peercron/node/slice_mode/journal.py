@@ -42,7 +42,7 @@ from peercron.formats.wire.slice_mode_journal import (
     unpack_records,
 )
 from peercron.system.host.full_disk_errors import is_no_room
-from peercron.views.error_lines import FAILURES
+from peercron.views.runs.error_lines import FAILURES
 
 log = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.limits import SLICE_ENTRIES_PER_RECORD_MAX
 from peercron.core.reasons import words
 from peercron.errors import ProposalError
-from peercron.node.proposals import Submit
+from peercron.node.replication.proposals import Submit
 from peercron.node.slice_mode.journal import SliceJournal
 
 log = logging.getLogger(__name__)

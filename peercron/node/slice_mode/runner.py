@@ -25,11 +25,11 @@ from peercron.core.schedule.slots import ScheduleError
 from peercron.core.struct_rows import as_struct
 from peercron.core.timer_queue import TimerQueue
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Executor, Until
-from peercron.node.proposals import Submit
+from peercron.node.replication.proposals import Submit
+from peercron.node.replication.state_machine import StateMachine
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.json_view import job_view
 from peercron.node.slice_mode.reporter import SliceReporter
-from peercron.node.state_machine import StateMachine
 from peercron.system import periodic
 
 if TYPE_CHECKING:

@@ -1,6 +1,6 @@
 """While this node leads, it ends the wait for the workers after a recovery or a restore.
 
-See `core.apply.awaited_workers`. A new leader starts the count again.
+See `core.apply.restores.awaited_workers`. A new leader starts the count again.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from peercron.consensus.member_leases import CLOCK_RATE_SHARE
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.snapshot_restore import StopAwaitingWorkers
 from peercron.errors import ProposalError
-from peercron.node.proposals import Submit
+from peercron.node.replication.proposals import Submit
 
 log = logging.getLogger(__name__)
 

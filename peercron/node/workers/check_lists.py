@@ -9,7 +9,7 @@ from peercron.core.queries.jobs.jobs_by_topic import CHECKED
 from peercron.core.queries.nodes.health_checks import is_probed_by_members
 from peercron.execution.secrets.check_output import has_references
 from peercron.formats.wire.worker_messages import Checks, WorkerCheck
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.state_machine import StateMachine
 from peercron.node.workers.connections import ServedWorker
 
 

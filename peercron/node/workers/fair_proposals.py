@@ -13,7 +13,7 @@ from peercron.core.command_result import Verdict
 from peercron.core.commands import Command
 from peercron.errors import ProposalError
 from peercron.formats.wire.worker_messages import REPORTS_IN_FLIGHT_MAX
-from peercron.node.proposals import Submit
+from peercron.node.replication.proposals import Submit
 
 #: Maximum number of proposals for workers that wait for their verdict.
 PROPOSED_MAX: Final = PENDING_MAX // 4

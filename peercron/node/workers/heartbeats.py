@@ -12,10 +12,10 @@ from typing import Any, Final
 from peercron.consensus.driver import Driver
 from peercron.consensus.member_leases import Session
 from peercron.formats.wire.worker_messages import Confirmed, Waiting
-from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.workers.connections import ServedWorker
 from peercron.node.workers.leases import WorkerLeases
 from peercron.system.background_tasks import Tasks
+from peercron.system.cooperative_iteration import iterate_cooperatively
 
 #: The kinds of messages between members: (batch id, sessions), and (batch id, positions that are not confirmed).
 BATCH, BATCH_CONFIRMED = "heartbeats", "heartbeats_confirmed"

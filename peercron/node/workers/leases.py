@@ -16,9 +16,9 @@ from peercron.consensus.member_leases import Session, SessionAttempt, SessionLea
 from peercron.core.commands.members import ExpireSession
 from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
 from peercron.errors import NoLeader, ProposalError
-from peercron.node.attempt_expiry import AttemptExpiry
-from peercron.node.proposals import Submit
-from peercron.node.state_machine import StateMachine
+from peercron.node.leader.attempt_expiry import AttemptExpiry
+from peercron.node.replication.proposals import Submit
+from peercron.node.replication.state_machine import StateMachine
 from peercron.node.workers.awaited_workers import AwaitedWorkers
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.timeouts import WORKER_LEASE_MS_LONGEST, Timers

@@ -17,7 +17,7 @@ from peercron.core.queries.runs.run_finder import RunFinder
 from peercron.first_use import dataclass
 from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Answer, UploadOutput
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.state_machine import StateMachine
 from peercron.node.workers.connections import ServedWorker
 from peercron.system.background_tasks import Tasks
 

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from peercron.core.service_steps import ServiceStep, advised, steps_of
 from peercron.errors import ConfigError, PeercronError
 from peercron.system.config.fields import CONFIG_VARIABLE, FIELDS, WORKER_FIELDS, Field, gather
 from peercron.system.config.service_steps import Installation, step_lines, steps_of_setting
 from peercron.system.config.settings import load
 from peercron.system.host.data_mount import require_mount
+from peercron.system.service_steps import ServiceStep, advised, steps_of
 
 
 def own_installation() -> Installation | None:

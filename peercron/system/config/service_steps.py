@@ -6,10 +6,10 @@ import shlex
 from collections.abc import Iterable
 from typing import Final
 
-from peercron.core.service_steps import SEE_DATA_DIR, Action, ServiceStep, change_setting, steps_of
 from peercron.errors import Problem
 from peercron.first_use import dataclass
 from peercron.system.config.fields import FIELDS, WORKER_FIELDS, Field, Kind
+from peercron.system.service_steps import SEE_DATA_DIR, Action, ServiceStep, change_setting, steps_of
 
 _INSTALL: Final = "sudo peercron service install"
 _JOIN_COMMAND: Final = "sudo peercron service join-command HOST"

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
-from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, Problem
 from peercron.first_use import dataclass, lazy_pattern
 from peercron.system.config.address_finder import AddressFinder, NoAddress
@@ -43,6 +42,7 @@ from peercron.system.net.address import (
     with_port,
 )
 from peercron.system.net.forward_proxy import ForwardProxy, read_proxy
+from peercron.system.service_steps import advised, change_setting
 from peercron.system.text.decoding import TextError, without_byte_order_mark
 from peercron.units import format_duration, format_size, parse_duration_ms, parse_size
 

@@ -11,12 +11,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from peercron.core.service_steps import STOP, advised
 from peercron.errors import DataDirError, DataDirInUse
 from peercron.system.host.atomic_files import make_folders, overwrite_text, write_atomically
 from peercron.system.host.file_status import exists
 from peercron.system.host.full_disk_errors import disk_full, is_no_room
 from peercron.system.host.machine import machine_identity
+from peercron.system.service_steps import STOP, advised
 
 #: A session number is `count * SESSION_STEP + random part`, where `count` is the number of sessions so far. Because of
 #: the random part, two processes that start from copies of one directory almost certainly get different numbers.

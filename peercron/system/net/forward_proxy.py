@@ -9,9 +9,9 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from peercron.core.portable_text import is_printable
-from peercron.core.service_steps import advised, change_setting
 from peercron.first_use import dataclass
 from peercron.system.net.address import is_ip_address, is_loopback, is_unspecified
+from peercron.system.service_steps import advised, change_setting
 
 #: The value of `--proxy` that takes the proxies from the environment.
 FROM_ENVIRONMENT: Final = "env"

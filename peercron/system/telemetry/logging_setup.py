@@ -40,8 +40,8 @@ _REPEATING = (
     "asyncio",
     "peercron.system.net.acceptor",
     "peercron.consensus.transport",
-    "peercron.daemon.http.outputs.of_members",
-    "peercron.daemon.http.connection_limits",
+    "peercron.outputs.reading.of_members",
+    "peercron.http_api.server.connection_limits",
 )
 _NEEDS_QUOTES = re.compile('[ "=\n]')
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from peercron.access.sight import sight_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import TIME_AHEAD_MS_MAX
 from peercron.core.model.alerts import OF_JOBS, OpenAlert, ProblemKind
@@ -18,9 +19,8 @@ from peercron.core.queries.jobs.revisions import find_revision
 from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs
 from peercron.core.queries.runs.packed_runs import slot_ms_of, unpack_entry
 from peercron.core.queries.slots.outcomes import live_slots
-from peercron.core.service_steps import JOIN_ANEW, RESTART, advised
-from peercron.views.error_lines import FAILURES
-from peercron.views.job_nodes import lacks_node
+from peercron.system.service_steps import JOIN_ANEW, RESTART, advised
+from peercron.views.jobs.job_nodes import lacks_node
 from peercron.views.json_rows import instant
 from peercron.views.problems.open_slots import recent_slots
 from peercron.views.problems.problem import NOT_MADE_UP, RUNS_AGAIN, STOPPED, ListedProblem, Standing
@@ -47,7 +47,7 @@ from peercron.views.problems.run_repairs import (
 from peercron.views.problems.stuck_calls import OF_CALLS, repair_of_calls
 from peercron.views.problems.team_repairs import CROSSES, within_sight
 from peercron.views.problems.unrepaired_flows import repair_of_limit, repair_of_unrepaired, unrepaired_flows_of
-from peercron.views.sight import sight_of
+from peercron.views.runs.error_lines import FAILURES
 
 #: The period of the list in all views that let the user choose none.
 PERIOD_MS: Final = 24 * 3_600_000

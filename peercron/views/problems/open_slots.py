@@ -17,8 +17,8 @@ from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.queries.runs.packed_runs import decided_ms_of, is_silent, unpack_entry
 from peercron.core.queries.slots.outcomes import live_slots
 from peercron.first_use import dataclass
-from peercron.views.error_lines import FAILURES
 from peercron.views.problems.own_input import is_input_undone
+from peercron.views.runs.error_lines import FAILURES
 
 #: A slot that was skipped for one of these reasons counts as missed: the cluster could not run it.
 _UNSERVED: Final = frozenset({"no_leader", "node_down"})

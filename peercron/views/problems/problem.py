@@ -7,15 +7,15 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.error_lines import ErrorLine
 from peercron.core.limits import GAP_SLOTS_MAX
 from peercron.core.model.alerts import OF_QUEUES, OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.problem_kinds import KINDS, ONLY_AHEAD
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.queries.runs.lookups import find_run
-from peercron.views.error_lines import ERROR_LINE_LENGTH_MAX, FAILURES, error_line, error_line_of
+from peercron.system.text.error_lines import ErrorLine
 from peercron.views.problems.repairs import SuggestedRepair
+from peercron.views.runs.error_lines import ERROR_LINE_LENGTH_MAX, FAILURES, error_line, error_line_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.repairs import ClusterVerdict, Wording

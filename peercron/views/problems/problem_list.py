@@ -22,10 +22,7 @@ from peercron.core.queries.slots.outcomes import live_slots
 from peercron.core.reasons import words
 from peercron.core.struct_rows import as_struct
 from peercron.units import counted, span
-from peercron.views.capacity_shortages import due_ms
-from peercron.views.disconnected_attempts import member_disconnection, visible_disconnected
-from peercron.views.job_nodes import lacks_node
-from peercron.views.long_runs import started_ms
+from peercron.views.jobs.job_nodes import lacks_node
 from peercron.views.name_lists import first_names
 from peercron.views.problems.open_slots import recent_slots
 from peercron.views.problems.own_input import can_repeat_input, is_input_undone
@@ -46,8 +43,11 @@ from peercron.views.problems.run_repairs import dead_letters_of, takes_requests
 from peercron.views.problems.stuck_calls import stuck_calls
 from peercron.views.problems.unfinished_flows import Unfinished, lacking_partner, unfinished_problems
 from peercron.views.problems.unrepaired_flows import unrepaired_problems
-from peercron.views.worker_faults import fault_lines
-from peercron.views.workers import missed_workers
+from peercron.views.runs.capacity_shortages import due_ms
+from peercron.views.runs.disconnected_attempts import member_disconnection, visible_disconnected
+from peercron.views.runs.long_runs import started_ms
+from peercron.views.workers.worker_faults import fault_lines
+from peercron.views.workers.workers import missed_workers
 
 #: At most this many of the runs that wait for a node are examined, the oldest first.
 WAITING_EXAMINED: Final = 1_000

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, ClassVar, Self, cast
 from peercron.core.cluster_state import ClusterState
 from peercron.core.names import short_name
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
-from peercron.core.service_steps import RESTART, ServiceStep, steps_of
 from peercron.first_use import dataclass
+from peercron.system.service_steps import RESTART, ServiceStep, steps_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.repairs import RepairKind, RepairView

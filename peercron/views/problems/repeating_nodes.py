@@ -13,7 +13,7 @@ from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.queries.nodes.workers import worker_named
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
-from peercron.core.service_steps import SEE_LOG, advised, steps_of
+from peercron.system.service_steps import SEE_LOG, advised, steps_of
 from peercron.units import span
 from peercron.views.problems.problem import ListedProblem
 from peercron.views.problems.repairs import Look

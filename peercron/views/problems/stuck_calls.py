@@ -8,6 +8,7 @@ from itertools import islice
 from shlex import quote
 from typing import Final
 
+from peercron.access.sight import sight_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import OLDEST_SEARCHED_MAX
 from peercron.core.model.alerts import ProblemKind
@@ -21,7 +22,6 @@ from peercron.core.reasons import words
 from peercron.units import counted
 from peercron.views.problems.problem import ListedProblem
 from peercron.views.problems.repairs import Look, MoveCalls, SuggestedRepair
-from peercron.views.sight import sight_of
 
 #: A call without a job is a problem after this time. At the first start of an application, it may precede its job.
 ORPHANED_MS_MIN: Final = 60_000

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from peercron.core.access import Rights
+from peercron.access.rights import Rights
+from peercron.access.sight import sight_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.tokens import Scope, scope_text
-from peercron.core.service_steps import advised
+from peercron.system.service_steps import advised
 from peercron.views.problems.repairs import AskAdministrator, ConfirmDown, Look, SuggestedRepair
-from peercron.views.sight import sight_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.repairs import RepairView

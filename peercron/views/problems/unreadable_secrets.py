@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from peercron.core.model.secrets import NO_SCRYPT, WITHOUT_SCRYPT
-from peercron.core.service_steps import advised, change_setting
+from peercron.system.service_steps import advised, change_setting
 from peercron.units import counted
 from peercron.views.name_lists import first_names
 from peercron.views.problems.problem import ListedProblem

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from peercron.access.sight import sight_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.jobs import Job
@@ -18,11 +19,10 @@ from peercron.core.queries.flows.unrepaired_flows import is_by_hand, open_steps
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
-from peercron.views.history import row_of_run
 from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, ListedProblem, Standing
 from peercron.views.problems.repairs import Look, RetryFlow, SuggestedRepair
 from peercron.views.problems.run_repairs import SLOTS_TRIED, repair_of_flow
-from peercron.views.sight import sight_of
+from peercron.views.runs.history import row_of_run
 
 _DROPPED: Final = "find their steps with peercron run list --state failed,skipped --since …"
 

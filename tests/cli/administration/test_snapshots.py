@@ -17,15 +17,15 @@ from aiohttp import web
 from peercron.cli import options, progress
 from peercron.cli.administration import snapshots
 from peercron.client.backup_files import read_folder
-from peercron.daemon.http.routes.administration import backups as backup_routes
-from peercron.daemon.http.routes.administration import snapshots as snapshot_routes
 from peercron.errors import OutcomeUnknown
+from peercron.http_api.routes.administration import backups as backup_routes
+from peercron.http_api.routes.administration import snapshots as snapshot_routes
 from tests.cli.cluster.test_members import Terminal
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING
 from tests.core.state_digest import digest
-from tests.daemon.http.conftest import RESTORED_GENERATION
 from tests.formats.wire.test_snapshot_file import HEADER, SMALL, sealed
+from tests.http_api.conftest import RESTORED_GENERATION
 
 pytestmark = pytest.mark.usefixtures("idle_time")
 

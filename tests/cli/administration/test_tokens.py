@@ -14,7 +14,7 @@ from peercron.core.model.tokens import Scope
 from peercron.errors import OutcomeUnknown
 from peercron.formats.api.credentials import digest_of, is_token
 from tests.cli.conftest import Shell
-from tests.daemon.http.conftest import NOW_MS
+from tests.http_api.conftest import NOW_MS
 
 
 @pytest.fixture

@@ -24,9 +24,9 @@ from peercron.cli.root import cli
 from peercron.client import Connection
 from peercron.client.node_directory import reserve_port
 from peercron.clock import ManualClock, SystemClock
-from peercron.core.terminal_text import last_shown_line
 from peercron.embedded.host_node.placement import Ports
 from peercron.formats.jobspec.parse import read_document
+from peercron.system.text.terminal_text import last_shown_line
 from peercron.units import format_instant
 
 EVERY_SECOND = SampleJob({"name": "a"}, every_ms=1_000)

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
+from peercron.background.handover import Handover
 from peercron.cli.cluster import handover
-from peercron.daemon.background.handover import Handover
-from peercron.daemon.http.routes.cluster import members
+from peercron.http_api.routes.cluster import members
 from tests.cli.conftest import Shell
 
 

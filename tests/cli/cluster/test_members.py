@@ -8,13 +8,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from peercron.background.handover import Handover, OnlyHere
 from peercron.cli import options
 from peercron.cli.cluster import handover, members
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.members import Configuration, Role, Seat
-from peercron.daemon.background.handover import Handover, OnlyHere
 from peercron.errors import Refused
 from tests.cli.conftest import Shell
 from tests.core.builders import done, finished, info, only_run, put, started

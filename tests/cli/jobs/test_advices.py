@@ -15,7 +15,7 @@ from typing import Any, Final
 import pytest
 from click.testing import Result
 
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.commands.application_jobs import DeclareJob
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.members import OpenSession
@@ -29,7 +29,7 @@ from peercron.core.model.triggers import ManualTrigger
 from tests.cli.conftest import Shell
 from tests.core.builders import definition, info
 from tests.core.worker_builders import digest_of, opening
-from tests.daemon.http.routes.jobs.test_secrets import OLD, use_secrets
+from tests.http_api.routes.jobs.test_secrets import OLD, use_secrets
 
 #: In a step, this stands for the words of the advice.
 IT: Final = "§"

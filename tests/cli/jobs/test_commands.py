@@ -15,7 +15,7 @@ from peercron.core.commands.runs import RunJob
 from peercron.errors import OutcomeUnknown
 from tests.cli.conftest import Shell
 from tests.core.builders import all_runs
-from tests.daemon.http.conftest import NOW_MS
+from tests.http_api.conftest import NOW_MS
 from tests.node.history.rows import row
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.daemon.http.conftest import site, start_site
+from tests.http_api.conftest import site, start_site
 
 __all__ = ["site", "start_site"]  # Tests use the fixtures by their names.
 FILE = 'version = 1\n[[jobs]]\nname = "a"\nevery = "1h"\nshell = "true"\nparams = {v = 1.10}\n'

@@ -12,7 +12,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import HookTrigger
 from tests.cli.conftest import Shell
 from tests.core.builders import definition
-from tests.daemon.http.conftest import NOW_MS
+from tests.http_api.conftest import NOW_MS
 
 
 def test_a_run_is_cancelled_and_retried(shell: Shell) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from peercron.core.queries.secrets import ciphertext_of
 from peercron.formats.wire.secret_keys import decrypt
-from tests.daemon.http.routes.jobs.test_secrets import NEW, OLD, use_secrets
+from tests.http_api.routes.jobs.test_secrets import NEW, OLD, use_secrets
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from peercron.core.model.policies import Mode, Require
 from peercron.core.model.runs import AttemptState
 from peercron.core.names import short_name
 from peercron.core.queries.flows.packed_flows import find_flow
-from peercron.views.repair_texts import repair_text
+from peercron.views.problems.repair_texts import repair_text
 from tests.cli.conftest import Shell
 from tests.cli.monitoring.troubled_cluster import HOURLY, JOBS, TOKEN, WORKERS, TroubledCluster, error_of, step
 from tests.core.builders import HOUR, definition, finished, fired, started

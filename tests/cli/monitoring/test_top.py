@@ -31,8 +31,8 @@ from peercron.cli.monitoring.top.job_output import output_rows
 from peercron.cli.monitoring.top.screen import draw, draw_jobs, draw_to_fit
 from peercron.cli.options import Options
 from peercron.client import Connection
-from peercron.core.terminal_text import shown_line
 from peercron.errors import Unreachable
+from peercron.system.text.terminal_text import shown_line
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
 from tests.core.fleet import add_fleet, lose

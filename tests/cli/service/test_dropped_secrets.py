@@ -2,8 +2,8 @@
 
 import pytest
 
-from peercron.daemon.background.secret_reencryption import reencrypt_secrets
-from tests.daemon.http.routes.jobs.test_secrets import NEW, OLD, use_secrets
+from peercron.background.secret_reencryption import reencrypt_secrets
+from tests.http_api.routes.jobs.test_secrets import NEW, OLD, use_secrets
 
 
 @pytest.fixture

@@ -15,8 +15,8 @@ from peercron.cli.service.installed_node import advice_on_this_host
 from peercron.cli.service_steps import print_steps_of_error
 from peercron.client.errors import error_of
 from peercron.clock import SystemClock
-from peercron.daemon.http.port import tls_required_response
 from peercron.formats.api.credentials import is_root_credential, split_pin
+from peercron.http_api.server.port import tls_required_response
 from peercron.system.net.tls.authority import Authority
 
 SECRET = b"s" * 32

@@ -13,7 +13,7 @@ from peercron.system.text.time_zones import named_zone
 from tests.cli.conftest import Shell
 from tests.cli.terminal.test_commands_fit import COMMANDS, JOB, NAME
 from tests.cli.terminal.test_commands_fit import run_id as run_id
-from tests.daemon.http.conftest import NOW_MS
+from tests.http_api.conftest import NOW_MS
 
 HOST, OF_JOB = "Asia/Kolkata", "Europe/Berlin"
 ZONES = {"Z": "UTC", "+05:30": HOST, "+01:00": OF_JOB}

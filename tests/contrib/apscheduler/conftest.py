@@ -11,21 +11,21 @@ import msgspec
 import pytest
 from apscheduler.executors.base import BaseExecutor, run_job
 
+from peercron.access.rights import ALL_RIGHTS
 from peercron.client import own_cluster
 from peercron.clock import ManualClock
 from peercron.contrib.apscheduler import BaseScheduler
 from peercron.contrib.apscheduler.claimer import Claimer
 from peercron.contrib.apscheduler.cluster import Cluster
-from peercron.core.access import ALL_RIGHTS
 from peercron.core.apply import apply
 from peercron.core.command_result import Done
 from peercron.core.commands.leases import CloseClient, ExpireLease
 from peercron.core.reasons import words
-from peercron.daemon.http import lease_access
-from peercron.daemon.http.request_parameters import Route
-from peercron.daemon.http.rights import REQUIRED_SCOPE, RIGHTS
-from peercron.daemon.http.routes.jobs import application_jobs as routes
 from peercron.errors import OutcomeUnknown, PeercronError, Refused, Unreachable
+from peercron.http_api.auth import lease_access
+from peercron.http_api.auth.rights import REQUIRED_SCOPE, RIGHTS
+from peercron.http_api.parsing.request_parameters import Route
+from peercron.http_api.routes.jobs import application_jobs as routes
 from tests.core import builders
 from tests.core.invariants import violations
 

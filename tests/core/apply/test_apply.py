@@ -7,7 +7,8 @@ from typing import Any, cast
 import pytest
 
 from peercron.core import apply as applying
-from peercron.core.apply import apply, attempt_grants
+from peercron.core.apply import apply
+from peercron.core.apply.runs import attempt_grants
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import Command

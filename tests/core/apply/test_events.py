@@ -21,7 +21,7 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.triggers import EventTrigger, ManualTrigger
 from peercron.core.reasons import coded
-from tests.core.apply.test_locks import ask, take
+from tests.core.apply.coordination.test_locks import ask, take
 from tests.core.builders import NOW, SECOND, attempt_of, cluster, done, finished, fired, only_run, put, started
 
 Told = tuple[str, str, str, dict[str, str | int]]

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.external_triggers import EmitEvent

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.apply.ledger import CLUSTER_PAUSED, PAUSED
-from peercron.core.apply.snapshot_restore import adopt
+from peercron.core.apply.restores.snapshot_restore import adopt
+from peercron.core.apply.slots.ledger import CLUSTER_PAUSED, PAUSED
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.cluster_pause import PauseCluster

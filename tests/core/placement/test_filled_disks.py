@@ -14,9 +14,9 @@ from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.reasons import code_of
 from peercron.views.json_rows import run_view
-from peercron.views.waiting_runs import present_reason
-from tests.core.apply import test_call_retries as calls
+from peercron.views.runs.waiting_runs import present_reason
 from tests.core.apply.modes.test_contend import contend, contended
+from tests.core.apply.queues import test_call_retries as calls
 from tests.core.builders import (
     attempt_of,
     cluster,

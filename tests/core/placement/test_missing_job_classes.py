@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
@@ -25,7 +25,7 @@ from peercron.core.placement.missing_job_classes import add_missing_class, class
 from peercron.core.placement.missing_job_classes import refused as refused_by_member
 from peercron.core.planner.planner import Planner
 from peercron.core.reasons import words
-from peercron.views.explain import explain
+from peercron.views.jobs.explain import explain
 from tests.core.apply.modes.test_contend import contend
 from tests.core.builders import NOW, cluster, done, finished, info, job, node_of, put, refused, run_row
 from tests.core.placement.modes.test_parallel import grant, shard

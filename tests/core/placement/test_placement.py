@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from peercron.core import rules
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.limits import NODE_UNSTARTED_MAX

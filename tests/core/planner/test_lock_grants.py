@@ -19,7 +19,7 @@ from peercron.core.model.locks import Grant, LockKind, has_room
 from peercron.core.planner.constants import REST_MS
 from peercron.core.planner.lock_grants import LockPlanner
 from peercron.core.queries.locks import grant_due_ms, grantable
-from tests.core.apply.test_locks import ask, read, sem, write
+from tests.core.apply.coordination.test_locks import ask, read, sem, write
 from tests.core.builders import NOW, cluster, done
 
 

@@ -37,9 +37,9 @@ from peercron.core.placement import members_to_wait_for
 from peercron.core.placement.shard_actions import at_barrier, live_shards
 from peercron.core.planner.planner import Planner, free_places, runs_with_room
 from peercron.core.queries.pools.capacity import room_on
-from peercron.views.doctor.finding import Severity
-from peercron.views.doctor.jobs import WAITS_LONG_MS, of_full_nodes, of_waiting
-from peercron.views.explain import explain
+from peercron.doctor.cluster.jobs import WAITS_LONG_MS, of_full_nodes, of_waiting
+from peercron.views.findings import Severity
+from peercron.views.jobs.explain import explain
 from tests.core.builders import NOW, attempt_of, cluster, done, finished, info, only_run, put, refused, started
 from tests.core.invariants import violations
 

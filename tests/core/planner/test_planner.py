@@ -27,7 +27,7 @@ from peercron.core.planner.constants import REST_MS
 from peercron.core.planner.planner import Planner
 from peercron.core.reasons import words
 from peercron.core.schedule.slots import ScheduleError, next_slot
-from tests.core.apply.test_locks import read, write
+from tests.core.apply.coordination.test_locks import read, write
 from tests.core.builders import (
     HOUR,
     NOW,

@@ -22,7 +22,7 @@ from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.constants import REST_MS
 from peercron.core.planner.planner import Planner
 from peercron.core.queries import locks
-from peercron.views.doctor.stalled_runs import STALLED_MS, of_stalled_run
+from peercron.doctor.cluster.stalled_runs import STALLED_MS, of_stalled_run
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, info, job, only_run, outcomes, put
 from tests.core.progress import begins_flows_unmarked, overlooked
 from tests.core.random_commands import some_command

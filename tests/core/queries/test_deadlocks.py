@@ -10,7 +10,7 @@ from types import FrameType
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.apply.locks import add_waiter
+from peercron.core.apply.coordination.locks import add_waiter
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.commands.leases import ExpireLease
@@ -18,7 +18,7 @@ from peercron.core.commands.locks import AcquireLock, GrantLock, ReleaseLock
 from peercron.core.limits import DEADLOCK_NAMED_MAX
 from peercron.core.queries.deadlocks import deadlock
 from peercron.core.reasons import words
-from tests.core.apply.test_locks import ask, read, sem, write
+from tests.core.apply.coordination.test_locks import ask, read, sem, write
 from tests.core.builders import NOW, cluster, done
 
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.commands.jobs import PauseJob, ResumeJob
 from peercron.core.commands.members import DrainMember, OpenSession

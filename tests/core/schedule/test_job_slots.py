@@ -13,7 +13,7 @@ from peercron.core.commands.jobs import PutJob
 from peercron.core.model.policies import Move
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger
 from peercron.core.schedule import job_slots
-from peercron.views.schedule_simulator import simulate, simulated_cluster
+from peercron.views.jobs.schedule_simulator import simulate, simulated_cluster
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, NightlyCluster
 from tests.core.builders import HOUR, definition, done, job
 from tests.core.schedule.test_edits import WEEKEND, slots_now

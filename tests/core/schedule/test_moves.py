@@ -21,11 +21,11 @@ from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.alerts.expectations import broken_expectations
 from peercron.core.schedule.calendars import holds, schedule_of
-from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.moved_slots import origins_of
 from peercron.core.schedule.slots import latest_slots, mean_period_ms, slots_between
-from peercron.views.explain import explain
-from peercron.views.explain_slot import explain_slot
+from peercron.previews.slot_gaps import longest_gap
+from peercron.views.jobs.explain import explain
+from peercron.views.jobs.explain_slot import explain_slot
 from peercron.views.json_rows import upcoming_slot
 from tests.core.apply.flows.nightly_cluster import DAY, NightlyCluster, instant_ms, queued_step, scheduled
 from tests.core.builders import HOUR, definition, entries, job

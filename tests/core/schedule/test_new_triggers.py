@@ -13,7 +13,7 @@ from peercron.core.model.triggers import AtTrigger
 from tests.core.builders import definition
 from tests.core.schedule.test_edits import ledger, problems
 from tests.core.schedule.test_moves import at, cluster_at, moving, ran
-from tests.views.test_slot_changes import notes
+from tests.previews.test_slot_changes import notes
 
 
 @pytest.mark.parametrize(

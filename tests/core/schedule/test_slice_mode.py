@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob, PutJob

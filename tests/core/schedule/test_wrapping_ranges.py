@@ -10,8 +10,8 @@ import pytest
 
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.schedule import cron
-from peercron.core.schedule.in_words import cron_in_words
 from peercron.core.schedule.slots import check, slots_after
+from peercron.formats.jobspec.schedules.in_words import cron_in_words
 
 #: A Friday.
 NEW_YEAR = datetime(2027, 1, 1, tzinfo=UTC)

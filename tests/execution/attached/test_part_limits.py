@@ -4,7 +4,7 @@ import pytest
 
 from peercron.execution.attached.part_limits import with_part_limits
 from peercron.execution.interfaces import ImportedModule
-from peercron.node.module_documents import read_module
+from peercron.node.python_jobs.module_documents import read_module
 
 EACH = {"after": ["split"], "for_each": {"step": "split", "result": "parts", "param": "part"}}
 

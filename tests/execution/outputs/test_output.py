@@ -14,7 +14,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from peercron.core.error_lines import find_error_line
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_SEGMENT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.execution.outputs import pruner
@@ -23,6 +22,7 @@ from peercron.execution.outputs.output import Output, shorten_tail, split_tail, 
 from peercron.execution.outputs.pieces import read_pieces, size_of
 from peercron.execution.shepherd import command_process
 from peercron.formats.outputs.short_form import GAP_LINE_BYTES_MAX, HEAD_BYTES_MAX
+from peercron.system.text.error_lines import find_error_line
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
 

@@ -10,7 +10,7 @@ from peercron.execution.secrets.check_output import without_secrets_of
 from peercron.execution.secrets.http_references import with_secrets
 from peercron.formats.jobspec.parse import read_document
 from peercron.system.host.references import Unresolved
-from tests.execution.test_http_and_tcp_attempts import serve
+from tests.execution.http_calls.test_http_and_tcp_attempts import serve
 
 SECRET = "Zq7xKv9wJm3pRt5yHn8c"
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from peercron.core.error_lines import find_error_line
 from peercron.core.model.task_kinds import Background, CommandTask
+from peercron.system.text.error_lines import find_error_line
 from tests.execution.conftest import Harness
 from tests.polling import until
 

@@ -6,9 +6,9 @@ import tomllib
 
 import pytest
 
-from peercron.daemon.overview.job_preview import notes
 from peercron.formats.jobspec.commands import notes_without_cluster
 from peercron.formats.jobspec.parse import read_document
+from peercron.previews.job_preview import notes
 from tests.core.builders import NOW, cluster
 
 TRUE = 'shell = "true"\n'

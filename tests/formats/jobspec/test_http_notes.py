@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.model.task_kinds import HttpTask
-from peercron.daemon.overview.job_preview import notes
+from peercron.previews.job_preview import notes
 from tests.core.builders import NOW, cluster, definition
 
 

@@ -17,7 +17,7 @@ from peercron.core.model.jobs import Definition
 from peercron.formats.jobspec.jobs_toml import to_toml
 from peercron.formats.jobspec.parse import read_document, read_job
 from peercron.formats.jobspec.render import render_document, render_job
-from tests.daemon.http.openapi_check import check_schema
+from tests.http_api.openapi_check import check_schema
 
 SLOW = settings(max_examples=60, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
 

@@ -6,10 +6,10 @@ import pytest
 
 import peercron
 from peercron.core.model.policies import Mode
-from peercron.daemon.overview.job_preview import notes
 from peercron.formats.jobspec.parse import read_job
 from peercron.formats.jobspec.render import render_job
 from peercron.jobs import class_keys
+from peercron.previews.job_preview import notes
 from peercron.testing import LocalCluster
 from tests.core.builders import NOW, definition
 from tests.core.worker_builders import with_workers

@@ -7,20 +7,20 @@ from pathlib import Path
 
 import pytest
 
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, Recovery, Seat
 from peercron.core.model.rewinds import Rewind
 from peercron.errors import DataDirError
-from peercron.node import history_writer
 from peercron.node.history import forks as forks_module
+from peercron.node.history import history_writer
 from peercron.node.history.audit_table import AuditBatch
 from peercron.node.history.forks import Author, Fork, forks, old_author
 from peercron.node.history.history_file import Gap, HistoryFile, note_old_author
 from tests.core.builders import HOUR, NOW, put
 from tests.node.history.rows import MINUTE, entry, open_file, row
-from tests.node.test_history_writer import Member, audit_of, from_snapshot
+from tests.node.history.test_history_writer import Member, audit_of, from_snapshot
 from tests.polling import until
 
 pytestmark = pytest.mark.usefixtures("idle_time")

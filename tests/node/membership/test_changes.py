@@ -14,7 +14,7 @@ from peercron.core.commands.members import OpenSession
 from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import Invitation, MemberInfo, Role, Seat
 from peercron.errors import NoLeader, Refused
-from peercron.node.leader_requests import LeaderRequests
+from peercron.node.leader.leader_requests import LeaderRequests
 from peercron.node.membership import changes
 from peercron.node.membership.changes import MembershipChanges
 from tests.node.fake_consensus import Driver, driver

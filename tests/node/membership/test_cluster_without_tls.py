@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.daemon.replicas import enter_cluster
+from peercron.daemon.recovery.replicas import enter_cluster
 from peercron.formats.wire.frames import secret_key
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership import discovery

@@ -13,11 +13,11 @@ from peercron.clock import ManualClock
 from peercron.errors import ConfigError
 from peercron.formats.wire.frames import Credentials, secret_key
 from peercron.node import Node
+from peercron.node.data_dir.open_data_dir import identify
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership import discovery, non_member_requests
 from peercron.node.membership.discovery import find_cluster
 from peercron.node.membership.non_member_requests import ask_member
-from peercron.node.open_data_dir import identify
 from peercron.system.config.settings import Settings, load
 from peercron.system.net.address import split_address
 from peercron.system.net.tls.certificates import NodeCertificates

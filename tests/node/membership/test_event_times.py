@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Role
 from peercron.core.row_copies import replace
-from tests.core.apply.test_raft_configuration import seats
+from tests.core.apply.members.test_raft_configuration import seats
 from tests.sim.nodes.faultless_cluster import QuietCluster
 
 # A killed node leaves coroutines that are never awaited.

@@ -13,7 +13,7 @@ import pytest
 from peercron.consensus.transport import Transport
 from peercron.errors import ConfigError, PeerRejected, Refused
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, Claim, Credentials, secret_key
-from peercron.node.data_dir import DataDir
+from peercron.node.data_dir.data_dir import DataDir
 from peercron.node.membership import join as joining
 from peercron.node.membership.join import join
 from peercron.system.config.settings import Settings, load

@@ -15,7 +15,7 @@ import pytest
 from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.formats.wire.frames import Claim
-from peercron.node.data_dir import Identity
+from peercron.node.data_dir.data_dir import Identity
 from peercron.node.membership.membership import Membership
 from peercron.system.config.settings import load
 from tests.node.fake_consensus import driver

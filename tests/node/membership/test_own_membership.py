@@ -13,24 +13,24 @@ from peercron.clock import SystemClock
 from peercron.consensus.configurations import encode
 from peercron.consensus.log_entry import BATCH, NO_OP, Entry
 from peercron.core.apply import apply
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember, OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
-from peercron.core.service_steps import Action, ServiceStep, advised, change_setting, steps_of
 from peercron.errors import NoLeader, Refused
 from peercron.formats.wire.codec import pack_proposal
 from peercron.formats.wire.frames import Claim
 from peercron.formats.wire.untyped_msgpack import pack
-from peercron.node.data_dir import SESSION_STEP, Identity
+from peercron.node.data_dir.data_dir import SESSION_STEP, Identity
 from peercron.node.membership import own_membership
 from peercron.node.membership.inherited_drains import InheritedDrains
 from peercron.node.membership.member_data_dirs import incarnations
 from peercron.node.membership.own_membership import OwnMembership
 from peercron.system.config.settings import load
+from peercron.system.service_steps import Action, ServiceStep, advised, change_setting, steps_of
 from tests.node.fake_consensus import driver
 from tests.polling import until_idle
 

@@ -10,7 +10,7 @@ import pytest
 
 from peercron.errors import DiskFull
 from peercron.node import Node
-from peercron.node.data_dir import DataDir
+from peercron.node.data_dir.data_dir import DataDir
 from peercron.node.history.forks import Author
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.rejoin import RECOVERED_ELSEWHERE, prepare_rejoin, record_end

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from peercron.node.data_dir import DataDir, Identity
+from peercron.node.data_dir.data_dir import DataDir, Identity
 from peercron.node.membership.successor import PREDECESSOR, Predecessor, as_successor, predecessor_text
 from peercron.system.config.settings import load
 

@@ -13,7 +13,7 @@ import pytest
 
 from peercron.clock import ManualClock
 from peercron.core.apply import apply
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import Command
@@ -35,7 +35,7 @@ from peercron.node.slice_mode import reporter, runner
 from peercron.node.slice_mode.journal import NAME, SliceJournal
 from peercron.node.slice_mode.runner import SliceRunner
 from tests.core.builders import NOW, SECOND, definition, info
-from tests.daemon.http.openapi_check import check_schema
+from tests.http_api.openapi_check import check_schema
 from tests.polling import until, until_idle
 from tests.sim.simulated_disk import SimDisk
 

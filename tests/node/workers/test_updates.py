@@ -16,7 +16,7 @@ from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.formats.api.credentials import ROOT, attempt_of_credential
 from peercron.formats.wire.snapshot import SnapshotReader
 from peercron.formats.wire.worker_messages import Answer, Assigned, Spec
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.state_machine import StateMachine
 from peercron.node.workers import updates
 from tests.node.workers.scripted_workers import ADMIN_TOKEN, DB_TOKEN, LEASE_S, SECRET, WEB_TOKEN, hello_of, job_of
 

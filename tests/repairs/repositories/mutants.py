@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from peercron.cli.jobs import jobs_toml
-from peercron.core.apply import backfill_reviews, file_links
+from peercron.core.apply.jobs import file_links
+from peercron.core.apply.slots import backfill_reviews
 from peercron.core.queries.jobs import deleted_jobs, file_pauses, former_owners, owners
 from peercron.core.queries.runs import params as run_params
 from peercron.core.queries.runs.lookups import entries_of
-from peercron.node import backfill_slots
+from peercron.node.history import backfill_slots
 from tests.repairs.mutants import Mutant
 from tests.repairs.repositories import scenes
 

@@ -12,7 +12,7 @@ from peercron.core.commands.jobs import PutJob
 from peercron.core.model.jobs import Definition
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Unreachable
 from peercron.node import NodeApi
-from peercron.node.commit import TIMEOUT_S
+from peercron.node.replication.commit import TIMEOUT_S
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.event_loop import ProcessLoop
 from tests.sim.nodes.host import Host, Process
@@ -24,7 +24,7 @@ Request = Callable[[NodeApi], Awaitable[Any]]
 
 
 async def commit(node: NodeApi, command: Command) -> Done:
-    """Submit a command and wait until the node has applied it, as `peercron.daemon.http.commit.commit` does."""
+    """Submit a command and wait until the node has applied it, as `peercron.http_api.writes.commit.commit` does."""
     done = await node.propose(command, TIMEOUT_S)
     await node.wait_changed(done.index - 1, TIMEOUT_S)
     if node.state.index < done.index:

@@ -12,7 +12,7 @@ from typing import Any
 from peercron.consensus.step_output import Output
 from peercron.core.cluster_state import ClusterState
 from peercron.node import Node
-from peercron.node.state_machine import StateMachine
+from peercron.node.replication.state_machine import StateMachine
 from peercron.system.config.settings import Timers
 from tests.sim.nodes.event_loop import SimulationTime
 from tests.sim.nodes.guardian import AttemptRecord, PreparedAttempt

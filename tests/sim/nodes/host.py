@@ -23,7 +23,7 @@ from peercron.execution.probes.single_probe import Result
 from peercron.formats.wire.frames import Credentials, credentials_of
 from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node import Node, NodeApi
-from peercron.node.data_dir import DataDir, Identity
+from peercron.node.data_dir.data_dir import DataDir, Identity
 from peercron.node.injected_dependencies import NodeDependencies, OnFinished, OnStarted
 from peercron.system.config.settings import PROFILES, Settings, Timers
 from tests.core.state_digest import digest

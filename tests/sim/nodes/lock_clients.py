@@ -22,8 +22,8 @@ from peercron.core.limits import LOCK_DELAY_MS
 from peercron.core.model.locks import Claim, LockKind
 from peercron.errors import PeercronError
 from peercron.node import NodeApi
-from peercron.node.commit import TIMEOUT_S
-from peercron.node.lock_waiters import LockRequest, LockWaiters
+from peercron.node.coordination.lock_waiters import LockRequest, LockWaiters
+from peercron.node.replication.commit import TIMEOUT_S
 from peercron.units import parse_duration_ms
 from tests.sim.nodes.clients import PATIENCE_S
 from tests.sim.nodes.host import Host
@@ -143,7 +143,7 @@ class LockClients:
 
 
 async def _serve(request: LockRequestOfClient, node: NodeApi, action: str, body: Mapping[str, Any]) -> Any:
-    """Do what `peercron.daemon.http.routes.coordination.locks` does."""
+    """Do what `peercron.http_api.routes.coordination.locks` does."""
     namespace, _, name = LOCK.partition("/")
     if action == "acquire":
         wait_ms = parse_duration_ms(body.get("wait", "0s"))

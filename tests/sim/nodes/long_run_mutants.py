@@ -7,7 +7,8 @@ from typing import Any
 from unittest.mock import patch
 
 from peercron.consensus.member_leases import CLOCK_RATE_SHARE, AttemptLeases
-from peercron.core.apply import disconnected_attempts, member_sessions
+from peercron.core.apply.members import member_sessions
+from peercron.core.apply.runs import disconnected_attempts
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
 from peercron.core.queries.attempts.disconnected_attempts import all_disconnected, is_disconnected
@@ -15,7 +16,7 @@ from peercron.core.reconciler import assignments
 from peercron.execution.reconciler.attempt_extensions import AttemptExtensions
 from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.node import Node
-from peercron.node.attempt_expiry import AttemptExpiry
+from peercron.node.leader.attempt_expiry import AttemptExpiry
 from tests.sim.nodes.mutants import Broken, instead
 
 extend, check, watch = AttemptExtensions._extend, AttemptExpiry.check, AttemptLeases.watch

@@ -19,10 +19,10 @@ from peercron.consensus.driver import Driver, PeerTransport
 from peercron.consensus.member_leases import SessionLease, SessionLeases
 from peercron.consensus.step_output import Output
 from peercron.core import apply, rules
-from peercron.core.apply import attempts as attempt_module
-from peercron.core.apply import runs
-from peercron.core.apply.attempt_grants import grant
 from peercron.core.apply.flows import downstream_jobs
+from peercron.core.apply.runs import attempts as attempt_module
+from peercron.core.apply.runs import runs
+from peercron.core.apply.runs.attempt_grants import grant
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
 from peercron.core.commands import Proposal
@@ -31,8 +31,9 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, Run
 from peercron.core.queries.slots.misfire_and_overlap import Admission
-from peercron.node import open_data_dir, state_machine
-from peercron.node.member_sessions import NodeSessions
+from peercron.node.data_dir import open_data_dir
+from peercron.node.membership.member_sessions import NodeSessions
+from peercron.node.replication import state_machine
 from tests.core.progress import begins_flows_unmarked
 from tests.sim import consensus_mutants
 from tests.sim.nodes import scenes

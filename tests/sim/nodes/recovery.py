@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 
 from peercron.consensus.journal import Journal
 from peercron.consensus.snapshot_store import SnapshotStore
-from peercron.daemon.recovery import SurvivingMember
+from peercron.daemon.recovery.recovery import SurvivingMember
 from peercron.formats.wire.snapshot_file import Header, SnapshotFileWriter
 from peercron.node import NodeApi
-from peercron.node.snapshot_restore import SnapshotUpload, receive_snapshot
+from peercron.node.restores.snapshot_restore import SnapshotUpload, receive_snapshot
 from tests.sim.nodes.host import Host, SimDataDir
 
 

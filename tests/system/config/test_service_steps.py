@@ -7,7 +7,15 @@ import logging
 
 import pytest
 
-from peercron.core.service_steps import (
+from peercron.daemon import logged_steps
+from peercron.daemon.run import HALT_ADVICE, RESTART_ADVICE
+from peercron.errors import ConfigError, DataDirInUse, PeercronError, Problem
+from peercron.system.config import own_service
+from peercron.system.config.service_steps import Installation, lines_of_finding, step_lines
+from peercron.system.config.settings import load
+from peercron.system.config.worker_settings import load_worker
+from peercron.system.host.locked_directory import LockedDirectory
+from peercron.system.service_steps import (
     JOIN,
     JOIN_ANEW,
     RECOVER,
@@ -21,14 +29,6 @@ from peercron.core.service_steps import (
     change_setting,
     steps_of,
 )
-from peercron.daemon import logged_steps
-from peercron.daemon.run import HALT_ADVICE, RESTART_ADVICE
-from peercron.errors import ConfigError, DataDirInUse, PeercronError, Problem
-from peercron.system.config import own_service
-from peercron.system.config.service_steps import Installation, lines_of_finding, step_lines
-from peercron.system.config.settings import load
-from peercron.system.config.worker_settings import load_worker
-from peercron.system.host.locked_directory import LockedDirectory
 
 INSTALL = "sudo peercron service install"
 OWN = Installation(data_dir="/srv/a b", identity=("--self", "c:7400"), is_own=True)

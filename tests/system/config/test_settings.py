@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from peercron.errors import ConfigError
-from peercron.node.data_dir import DataDir
+from peercron.node.data_dir.data_dir import DataDir
 from peercron.system.config.fields import FIELDS
 from peercron.system.config.kept_tls import forget_tls, keep_tls
 from peercron.system.config.settings import Settings, load

@@ -11,7 +11,7 @@ import pytest
 
 from peercron.consensus.file_operations import FolderDisk
 from peercron.errors import DataDirError, DiskFull
-from peercron.node.data_dir import DataDir, Identity
+from peercron.node.data_dir.data_dir import DataDir, Identity
 from peercron.system.host.full_disk_errors import disk_full, free_space, raise_disk_full
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.daemon.background.outgoing_session import open_outside_session
 from peercron.errors import ConfigError
+from peercron.node.outgoing.outgoing_session import open_outside_session
 from peercron.system.config.settings import load
 from peercron.system.net.forward_proxy import read_proxy
 from tests.reserved_ports import free_port

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from peercron.core.model.task_kinds import CommandTask
-from peercron.daemon.overview.job_preview import notes
+from peercron.previews.job_preview import notes
 from tests.core.builders import NOW, cluster, definition
 
 #: Whether the output of a line has a backslash.

@@ -3,7 +3,7 @@
 import pytest
 
 from peercron.core.model.task_kinds import CommandTask
-from peercron.daemon.overview.job_preview import notes
+from peercron.previews.job_preview import notes
 from tests.core.builders import NOW, cluster, definition
 
 

@@ -19,6 +19,7 @@ from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.row_copies import replace
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import advice_for, repair_of_edit, repair_of_ended_run
+from peercron.views.problems.repair_texts import repair_text
 from peercron.views.problems.repairs import (
     Backfill,
     Look,
@@ -31,7 +32,6 @@ from peercron.views.problems.repairs import (
     repair_view,
 )
 from peercron.views.problems.run_repairs import repair_of_step
-from peercron.views.repair_texts import repair_text
 from tests.core.builders import (
     NOW,
     SECOND,

@@ -13,7 +13,7 @@ from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.flows.unfinished_flows import cause_of
 from peercron.core.queries.runs.history_rows import row_of_entry
 from peercron.node.history.unfinished_slots import Unfinished
-from peercron.views.flows import flow_view
+from peercron.views.runs.flows import flow_view
 from tests.core.apply.flows.test_unrepaired_flows import Shop
 from tests.core.builders import cluster, done, entries_of, finished, job, only_run, put
 from tests.views.listed_problems import end_attempts, findings, report_lines, troubles_of

@@ -16,7 +16,7 @@ from peercron.core.model.members import Seat
 from peercron.core.model.policies import Backoff, Concurrency, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.views.doctor.problems import finding_of
+from peercron.doctor.cluster.problems import finding_of
 from peercron.views.problems.advice import advice_for, repair_of_alert
 from peercron.views.problems.problem import Standing, error_of, verdict_of
 from peercron.views.problems.problem_list import WAITING_MS_MIN, problem_of_time, with_running_members, with_time_ahead

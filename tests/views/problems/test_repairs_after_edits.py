@@ -20,10 +20,10 @@ from peercron.core.queries.flows.packed_flows import flows_of
 from peercron.core.queries.flows.unfinished_flows import Cause
 from peercron.core.queries.runs.history_rows import row_of_entry
 from peercron.core.queries.runs.lookups import last_entry
-from peercron.views.flows import flow_view
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.repairs import Backfill, Look, RetryFlow, RetryRun
 from peercron.views.problems.run_repairs import repair_of_step
+from peercron.views.runs.flows import flow_view
 from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, fired, internal_error, job, place
 from tests.core.invariants import violations
 from tests.views.listed_problems import end_attempts, listed

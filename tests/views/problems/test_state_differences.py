@@ -3,14 +3,14 @@
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import ReportProblems
 from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
-from peercron.views.doctor.finding import Severity
-from peercron.views.doctor.problems import finding_of
+from peercron.doctor.cluster.problems import finding_of
+from peercron.views.findings import Severity
 from peercron.views.problems.problem_list import problem_of_alert
 from peercron.views.problems.state_differences import confirmed_members, judge, open_differences
 

@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.access import rights_from
+from peercron.access.rights import rights_from
+from peercron.access.visible_state import visible_state
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.message_queues import CancelItem, MoveCalls, PutItem
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.tokens import Scope
-from peercron.views.calls import call_view
 from peercron.views.problems.stuck_calls import ORPHANED_MS_MIN, repair_of_calls, stuck_calls
-from peercron.views.visible_state import visible_state
-from tests.core.apply.test_call_retries import JOB, LOST, PUT, QUEUE, cluster_with, finish, take
+from peercron.views.runs.calls import call_view
+from tests.core.apply.queues.test_call_retries import JOB, LOST, PUT, QUEUE, cluster_with, finish, take
 from tests.core.builders import NOW, cluster, done
 
 OLD = "default/send_mail"

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from peercron.core.access import rights_from
+from peercron.access.rights import rights_from
+from peercron.access.visible_state import visible_state
 from peercron.core.commands.jobs import PutJob
 from peercron.core.model.alerts import OpenAlert, ProblemKind, problem_id
 from peercron.core.model.tokens import Scope
 from peercron.core.row_copies import replace
 from peercron.views.problems.advice import repair_of_alert, with_unrepaired_flows
 from peercron.views.problems.team_repairs import CROSSES
-from peercron.views.visible_state import visible_state
 from tests.core.builders import NOW, cluster, definition, done
 
 SHOP = rights_from([], [(Scope.READ, "shop")])

@@ -1,6 +1,6 @@
 """The problem of stored secrets whose key is missing."""
 
-from peercron.views.doctor.problems import finding_of
+from peercron.doctor.cluster.problems import finding_of
 from peercron.views.problems.unreadable_secrets import note_on_secrets, problem_of_secrets
 from tests.core.builders import NOW, cluster
 

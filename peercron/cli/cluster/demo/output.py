@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from peercron.cli.cluster.demo.jobs import FAILING, MOVING, SHOWN
 from peercron.cli.output import short_name
-from peercron.core.terminal_text import last_shown_line, shown_line
+from peercron.system.text.terminal_text import last_shown_line, shown_line
 from peercron.units import parse_instant_ms
 
 if TYPE_CHECKING:

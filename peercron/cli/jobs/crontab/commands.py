@@ -296,8 +296,8 @@ def _rows(crontab_file: CrontabFile) -> Iterator[dict[str, Any]]:
     """Yield a row for each line. If the line is a job, the row has its schedule, next run, user and command."""
     from peercron.clock import SystemClock
     from peercron.core.model.triggers import CronTrigger
-    from peercron.core.schedule.in_words import cron_in_words
     from peercron.core.schedule.slots import next_slot
+    from peercron.formats.jobspec.schedules.in_words import cron_in_words
     from peercron.units import format_instant
 
     now_ms = SystemClock().wall_ms()

@@ -18,7 +18,7 @@ from peercron.core.schedule.cron import (
     Field,
     unwrapped_term,
 )
-from peercron.core.schedule.dialect_hints import check_with_hints
+from peercron.formats.jobspec.schedules.dialect_hints import check_with_hints
 
 SHORTHANDS = "@yearly, @annually, @monthly, @weekly, @daily, @midnight and @hourly"
 _FIELDS = (MINUTE, HOUR, DAY_OF_MONTH, MONTH, DAY_OF_WEEK)

@@ -28,7 +28,7 @@ from peercron.cli.pagination import pages
 from peercron.errors import Refused
 from peercron.formats.api import routes
 from peercron.units import counted
-from peercron.views.repair_texts import repair_text
+from peercron.views.problems.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from peercron.formats.api.flows import FlowView, RetriedSteps, StepView
@@ -191,7 +191,7 @@ def _result(step: StepView) -> str:
     >>> _result({"result": {"rows": 5}, "reason": "results missing: …"})
     'rows=5; results missing: …'
     """
-    from peercron.core.error_lines import with_error_line
+    from peercron.system.text.error_lines import with_error_line
 
     values = ", ".join(f"{key}={_short(value)}" for key, value in (step["result"] or {}).items())
     why = with_error_line(in_zone(step["reason"]), step.get("error", ""))

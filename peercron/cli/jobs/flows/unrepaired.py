@@ -14,7 +14,7 @@ from peercron.cli.options import Options
 from peercron.cli.output import print_message, print_rows, short_name
 from peercron.errors import Refused
 from peercron.units import counted
-from peercron.views.repair_texts import repair_text
+from peercron.views.problems.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from peercron.formats.api.flows import FlowId, FlowView

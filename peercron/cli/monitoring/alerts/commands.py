@@ -19,7 +19,7 @@ from peercron.cli.output import (
 )
 from peercron.core.model.problem_kinds import ONLY_AHEAD
 from peercron.formats.api import routes
-from peercron.views.repair_texts import repair_text
+from peercron.views.problems.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from peercron.formats.api.alerts import Alert, ProblemWithoutAlert

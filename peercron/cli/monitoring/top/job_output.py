@@ -11,8 +11,8 @@ from rich.console import Console
 from rich.style import Style
 from rich.text import Text
 
-from peercron.core.terminal_text import coloured_line
 from peercron.formats.api import routes
+from peercron.system.text.terminal_text import coloured_line
 
 if TYPE_CHECKING:
     from peercron.client import Connection

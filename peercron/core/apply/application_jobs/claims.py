@@ -7,15 +7,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from peercron.core.apply import jobs, leases, ledger
 from peercron.core.apply.alerts.pings import note_start
 from peercron.core.apply.application_jobs.declarations import set_next
-from peercron.core.apply.attempt_grants import record_step
-from peercron.core.apply.attempts import OUTCOMES, clipped, note_late_result
+from peercron.core.apply.coordination import leases
+from peercron.core.apply.coordination.locks import free_locks_of_attempt
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow
-from peercron.core.apply.locks import free_locks_of_attempt
-from peercron.core.apply.runs import count, end
+from peercron.core.apply.jobs import jobs
+from peercron.core.apply.runs.attempt_grants import record_step
+from peercron.core.apply.runs.attempts import OUTCOMES, clipped, note_late_result
+from peercron.core.apply.runs.runs import count, end
+from peercron.core.apply.slots import ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.application_jobs import ClaimRun, FinishClaimedRun, OpenScheduler

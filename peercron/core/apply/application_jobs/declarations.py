@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from peercron.core.apply import jobs
 from peercron.core.apply.application_jobs.changes import note_change
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.jobs import jobs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.application_jobs import DeclareJob, ExpireApplicationJob, WithdrawJob

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from peercron.core import rules
 from peercron.core.apply.flows.edited_jobs import update_keys_in_join_slots
 from peercron.core.apply.flows.lifecycle import adopt_live_runs
-from peercron.core.apply.runs import update_waiting_runs
+from peercron.core.apply.runs.runs import update_waiting_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FOLLOWERS_MAX
 from peercron.core.model.dependencies import cycle

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from peercron.core.apply import ledger
 from peercron.core.apply.alerts.problems import close_problems
 from peercron.core.apply.alerts.unrepaired_flows import note_flow_count, without_unrepaired
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import replace_ended_flow
 from peercron.core.apply.flows.unrepaired import release
+from peercron.core.apply.slots import ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.runs import DismissFlow

@@ -11,15 +11,15 @@ from collections import Counter
 from collections.abc import Collection
 
 from peercron.core import rules
-from peercron.core.apply import ledger
 from peercron.core.apply.alerts.edited_jobs import follow_former_steps
 from peercron.core.apply.flows.edited_jobs import update_keys, with_key_of_step
 from peercron.core.apply.flows.joins import follow_new_order, receive_end
 from peercron.core.apply.flows.lifecycle import begin_flow, begin_step, close_flow, record_end
 from peercron.core.apply.flows.repeated_alone import count_for_flow
 from peercron.core.apply.flows.unfinished import note_end
-from peercron.core.apply.run_requests import RunRequest
-from peercron.core.apply.runs import admit, begin_waiting_flows, enqueue
+from peercron.core.apply.runs.run_requests import RunRequest
+from peercron.core.apply.runs.runs import admit, begin_waiting_flows, enqueue
+from peercron.core.apply.slots import ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import STEPS_TOLD_MAX
 from peercron.core.model import params

@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from functools import cache
 
 from peercron.core import rules
-from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import begin_flow, mark_as_repair, reopen_step
 from peercron.core.apply.flows.unfinished import note_end
-from peercron.core.apply.run_requests import RunRequest
-from peercron.core.apply.runs import admit, enqueue
+from peercron.core.apply.runs.run_requests import RunRequest
+from peercron.core.apply.runs.runs import admit, enqueue
+from peercron.core.apply.slots import ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.runs import PairEnds

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 
 from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_flow
-from peercron.core.apply.backfill_rows import note_slot, outcome_of_flow
 from peercron.core.apply.flows.results import has_room_for_result
 from peercron.core.apply.flows.unrepaired import note_reopened, note_skipped_step, release_flow, settle_flow
+from peercron.core.apply.slots.backfill_rows import note_slot, outcome_of_flow
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FLOWS_KEPT_BYTES, FLOWS_KEPT_PER_JOB
 from peercron.core.model.flows import ALONE, End, Flow, Step

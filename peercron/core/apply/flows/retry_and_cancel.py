@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 
 from peercron.core import rules
-from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.downstream_jobs import start_step
 from peercron.core.apply.flows.lifecycle import close_flow, forget_steps, mark_as_repair, reopen_flow
-from peercron.core.apply.incoming_payloads import keep_payload, payload_to_repeat
-from peercron.core.apply.run_requests import RunRequest
-from peercron.core.apply.runs import cancel_flow, enqueue
+from peercron.core.apply.runs.run_requests import RunRequest
+from peercron.core.apply.runs.runs import cancel_flow, enqueue
+from peercron.core.apply.slots import ledger
+from peercron.core.apply.triggers.incoming_payloads import keep_payload, payload_to_repeat
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import CancelFlow, RetryFlow

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from peercron.core import rules
 from peercron.core.apply.alerts.problems import FAILURES
 from peercron.core.apply.alerts.unrepaired_flows import close_failures, note_dropped_flow, note_flow_count
-from peercron.core.apply.incoming_payloads import drop_payloads
+from peercron.core.apply.triggers.incoming_payloads import drop_payloads
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import (
     FLOWS_KEPT_PER_JOB,

@@ -5,9 +5,9 @@ The candidates of a run are the nodes that have not answered yet.
 
 from __future__ import annotations
 
-from peercron.core.apply import shards
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.runs import advance
+from peercron.core.apply.runs import shards
+from peercron.core.apply.runs.runs import advance
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.runs import Contend

@@ -15,7 +15,7 @@ the item before it has left the queue. This order also applies to consumers outs
 
 from __future__ import annotations
 
-from peercron.core.apply.message_queues import add_item, delete_waiting_item
+from peercron.core.apply.queues.message_queues import add_item, delete_waiting_item
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.commands.message_queues import PutItem

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from itertools import pairwise
 
-from peercron.core.apply import ledger
-from peercron.core.apply.attempts import clipped
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow
-from peercron.core.apply.runs import count
+from peercron.core.apply.runs.attempts import clipped
+from peercron.core.apply.runs.runs import count
+from peercron.core.apply.slots import ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from peercron.core.apply.cluster_pause import pause_cluster
-from peercron.core.apply.jobs import pause_job
+from peercron.core.apply.jobs.jobs import pause_job
+from peercron.core.apply.slots.cluster_pause import pause_cluster
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.jobs import PauseJob

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TypeVar
 
 from peercron.core.apply.application_jobs.changes import note_change
-from peercron.core.apply.ledger import entries_kept, entry_of_run
+from peercron.core.apply.slots.ledger import entries_kept, entry_of_run
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.application_jobs import ENDED
 from peercron.core.model.jobs import Job

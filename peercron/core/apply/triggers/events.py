@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.incoming_payloads import drop_upload, keep_payload, take_payload
-from peercron.core.apply.message_queues import ARRIVALS
-from peercron.core.apply.run_requests import RunRequest
-from peercron.core.apply.runs import admit
+from peercron.core.apply.queues.message_queues import ARRIVALS
+from peercron.core.apply.runs.run_requests import RunRequest
+from peercron.core.apply.runs.runs import admit
+from peercron.core.apply.slots import ledger
+from peercron.core.apply.triggers.incoming_payloads import drop_upload, keep_payload, take_payload
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.external_triggers import CallHook, EmitEvent

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from peercron.core.apply.attempts import stale_attempt
 from peercron.core.apply.declaration import APPLY, applies
+from peercron.core.apply.runs.attempts import stale_attempt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Verdict, refuse
 from peercron.core.commands.health_results import ReportHealth

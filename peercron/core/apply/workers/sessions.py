@@ -5,9 +5,9 @@ from __future__ import annotations
 from peercron.core import rules
 from peercron.core.apply.alerts.lost_workers import note_return, note_session_end, stop_missing
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.disconnected_attempts import adopt, lose_or_disconnect
-from peercron.core.apply.health_results import drop_passing_results_of_member, drop_results_of_session
-from peercron.core.apply.placement_history import note_ended, note_opened
+from peercron.core.apply.members.health_results import drop_passing_results_of_member, drop_results_of_session
+from peercron.core.apply.runs.disconnected_attempts import adopt, lose_or_disconnect
+from peercron.core.apply.runs.placement_history import note_ended, note_opened
 from peercron.core.apply.workers.rows import forget_if_gone, has_lost_name, rename_worker, store
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse

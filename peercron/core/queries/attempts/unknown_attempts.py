@@ -22,7 +22,7 @@ WAIT_PERCENT: Final = 102
 def unknown_attempts_end_ms(state: ClusterState, job: Job, run: Run) -> int:
     """Return until when the run must wait for unknown attempts. 0: it need not wait."""
     since_ms, definition = state.took_over_ms, run.definition or job.definition
-    if since_ms <= 0 or run.parent or definition.workers:  # for workers, see `apply.awaited_workers`
+    if since_ms <= 0 or run.parent or definition.workers:  # for workers, see `apply.restores.awaited_workers`
         return 0
     if run.attempts and (run.attempts[-1].finished_ms or 0) >= since_ms:
         return 0  # this cluster has seen the end of its last attempt

@@ -1,4 +1,4 @@
-"""Placeholders: the rows that stand for founders which have not joined yet. See `node.late_founders`.
+"""Placeholders: the rows that stand for founders which have not joined yet. See `node.membership.late_founders`.
 
 For `apply`, a placeholder is an offline member, as it is for the previous release. Views show no row instead.
 """

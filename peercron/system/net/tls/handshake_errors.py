@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar, Token
 from typing import Final
 
-from peercron.core.service_steps import advised, change_setting
+from peercron.system.service_steps import advised, change_setting
 
 _SAME: Final = "with --tls auto, all nodes need the same secret and the same --cluster"
 _ISSUER: Final = f"with your own certificates, --tls-ca needs its issuer; {_SAME}"

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import pytest
 
 from peercron.cli.monitoring.history import activity_report
-from peercron.core.apply.ledger import record_slot, run_id_of_slot
+from peercron.core.apply.slots.ledger import record_slot, run_id_of_slot
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
@@ -17,7 +17,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.reasons import coded
 from tests.cli.conftest import Shell
 from tests.cli.monitoring.history.test_past_runs import end_run
-from tests.daemon.http.conftest import NOW_MS
+from tests.http_api.conftest import NOW_MS
 
 SINCE = ("--since", "2027-01-14")
 

@@ -4,7 +4,7 @@ from tests.cli.conftest import Shell
 from tests.core.builders import done
 from tests.core.two_teams import two_teams
 from tests.core.worker_builders import opening
-from tests.daemon.http.conftest import NOW_MS
+from tests.http_api.conftest import NOW_MS
 from tests.node.history.rows import row
 
 

@@ -10,7 +10,7 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands.members import StopSession
 from peercron.core.commands.workers import RemoveWorker, SetFaults
 from peercron.core.model.workers import Fault, FaultKind
-from peercron.views.doctor.problems import finding_of
+from peercron.doctor.cluster.problems import finding_of
 from peercron.views.problems.problem_list import Past, list_problems
 from tests.core.apply.alerts.test_lost_workers import notices, watched
 from tests.core.builders import HOUR, NOW, done, refused

@@ -7,7 +7,7 @@ from copy import deepcopy
 import pytest
 
 from peercron.core.apply.alerts import problems
-from peercron.core.apply.snapshot_restore import adopt
+from peercron.core.apply.restores.snapshot_restore import adopt
 from peercron.core.commands.alerts import BeginMessage, SetChannel
 from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.members import ExpireSession
@@ -267,7 +267,7 @@ def test_a_flapping_step_is_told_once_through_itself_or_its_flow(shop, step, nam
 
 
 def test_a_yearly_success_is_remembered_although_the_state_has_dropped_its_run(shop, monkeypatch) -> None:
-    monkeypatch.setattr("peercron.core.apply.ledger.LEDGER_KEPT_PER_JOB", 10)
+    monkeypatch.setattr("peercron.core.apply.slots.ledger.LEDGER_KEPT_PER_JOB", 10)
     shop.put(trigger=ManualTrigger(), notify=Notify(), expect=Expect(success_ms=370 * DAY))
     for outcome in (SUCCEEDED, *[AttemptState.CANCELLED] * 36):
         shop.wait(1, 10 * DAY)

@@ -9,8 +9,8 @@ import pytest
 
 from peercron.core import rules
 from peercron.core.apply.alerts import problems
-from peercron.core.apply.raft_configuration import configure
-from peercron.core.apply.snapshot_restore import adopt
+from peercron.core.apply.members.raft_configuration import configure
+from peercron.core.apply.restores.snapshot_restore import adopt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.alerts import (

@@ -20,9 +20,9 @@ from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.schedule.job_slots import slots_in_range
-from peercron.daemon.overview.activity_report import report_since
 from peercron.node.history.schema import connect_for_reading
-from peercron.views.history import with_last_line
+from peercron.overview.activity.activity_report import report_since
+from peercron.views.runs.history import with_last_line
 from tests.core.builders import HOUR, definition, finished, info, internal_error, job
 from tests.node.history.rows import open_file
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from peercron.core.apply import runs
 from peercron.core.apply.flows import lifecycle
+from peercron.core.apply.runs import runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob

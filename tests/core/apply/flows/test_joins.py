@@ -20,7 +20,7 @@ from peercron.core.queries.flows import joins as join_queries
 from peercron.core.queries.flows.packed_flows import flows_of
 from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.reasons import words
-from peercron.views.explain import explain
+from peercron.views.jobs.explain import explain
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, info, job, only_run
 from tests.views.listed_problems import findings

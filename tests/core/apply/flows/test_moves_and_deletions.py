@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from peercron.alerts.services.pagerduty import event_of
-from peercron.core.apply import deleted_jobs
+from peercron.core.apply.jobs import deleted_jobs
 from peercron.core.commands.alerts import SilenceAlerts
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PutJob
 from peercron.core.commands.message_queues import PutItem
@@ -21,7 +21,7 @@ from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.reasons import words
-from peercron.views.flows import flow_view
+from peercron.views.runs.flows import flow_view
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, OPS, SUCCEEDED, WatchedCluster
 from tests.core.builders import NOW, definition, done, finished, job
 from tests.core.invariants import violations

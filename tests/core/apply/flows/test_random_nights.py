@@ -13,8 +13,8 @@ from random import Random
 
 import pytest
 
-from peercron.core.apply import runs
 from peercron.core.apply.flows import downstream_jobs, joins
+from peercron.core.apply.runs import runs
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import PauseJob, PutJob, ResumeJob
 from peercron.core.commands.runs import CancelFlow, CancelRun, RetryFlow, RunJob

@@ -7,10 +7,11 @@ import json
 import pytest
 
 from peercron.alerts.details import Context, details_of
-from peercron.core.apply import apply, incoming_payloads
+from peercron.core.apply import apply
 from peercron.core.apply.alerts import unrepaired_flows as alerts
 from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.flows import joins, results, retry_and_cancel, unrepaired
+from peercron.core.apply.triggers import incoming_payloads
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.external_triggers import CallHook, EmitEvent
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob
@@ -30,11 +31,11 @@ from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import code_of, words
 from peercron.core.row_copies import replace
-from peercron.daemon.overview.revert_preview import deletion
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
-from peercron.views.flows import flow_view
+from peercron.previews.job_files.revert_preview import deletion
 from peercron.views.problems.advice import advice_for, repair_of_alert
 from peercron.views.problems.problem_list import Past, list_problems
+from peercron.views.runs.flows import flow_view
 from tests.core.apply.flows.part_cluster import SLOT, PartCluster, converted
 from tests.core.builders import (
     NOW,

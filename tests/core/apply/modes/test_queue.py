@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from peercron.core.apply import apply, queue_deliveries, queue_item_runs
+from peercron.core.apply import apply
 from peercron.core.apply.modes import queue as queue_mode
+from peercron.core.apply.queues import queue_deliveries, queue_item_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal
 from peercron.core.commands import Command
@@ -40,9 +41,9 @@ from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.queries.runs.lookups import entries_of, find_entry
 from peercron.core.queries.slots import admission
 from peercron.core.reasons import words
-from peercron.views.explain import explain
+from peercron.views.jobs.explain import explain
+from peercron.views.jobs.schedule_simulator import simulate, simulated_cluster
 from peercron.views.json_rows import find_run_view
-from peercron.views.schedule_simulator import simulate, simulated_cluster
 from tests.core.builders import (
     NOW,
     SECOND,
@@ -499,7 +500,7 @@ def test_a_run_fails_if_the_new_queue_of_its_job_refuses_the_item(monkeypatch: p
     state = cluster("a")
     posting_job(state)
     fire(state, SLOT)
-    monkeypatch.setattr("peercron.core.apply.message_queues.QUEUES_MAX", 1)
+    monkeypatch.setattr("peercron.core.apply.queues.message_queues.QUEUES_MAX", 1)
     posting_job(state, queue="default/other")
     assert (state.runs, state.items, outcomes(state, "mails")) == ({}, {}, {SLOT: "failed"})
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.apply import ledger
-from peercron.core.apply.snapshot_restore import adopt
+from peercron.core.apply.restores.snapshot_restore import adopt
+from peercron.core.apply.slots import ledger
 from peercron.core.commands.alerts import ReportProblems, SetChannel
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.commands.jobs import PauseJob, PutJob, ResumeJob

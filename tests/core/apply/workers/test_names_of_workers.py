@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.command_result import Refusal
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.model.members import Configuration, Seat

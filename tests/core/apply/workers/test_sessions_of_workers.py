@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.apply.workers import sessions
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
@@ -23,7 +23,7 @@ from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
-from tests.core.apply.test_snapshot_restore import restored
+from tests.core.apply.restores.test_snapshot_restore import restored
 from tests.core.builders import (
     NOW,
     attempt_of,

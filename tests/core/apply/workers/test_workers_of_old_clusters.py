@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.command_result import Done
 from peercron.core.commands.members import DrainMember, OpenSession
 from peercron.core.commands.snapshot_restore import StopAwaitingWorkers
@@ -16,7 +16,7 @@ from peercron.core.commands.workers import RemoveWorker
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.runs import AttemptState
 from peercron.core.queries.attempts.disconnected_attempts import all_disconnected, attempts_before_restore
-from tests.core.apply.test_snapshot_restore import restored, running
+from tests.core.apply.restores.test_snapshot_restore import restored, running
 from tests.core.apply.workers.test_sessions_of_workers import long_run
 from tests.core.builders import attempt_of, cluster, done, info, only_run
 from tests.core.invariants import violations

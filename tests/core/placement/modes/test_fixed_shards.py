@@ -14,8 +14,8 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.reasons import words
 from peercron.jobs.class_keys import job_keys
-from peercron.views.history import row_of_run
 from peercron.views.json_rows import find_run_view
+from peercron.views.runs.history import row_of_run
 from tests.core.builders import cluster, complaint, definition, done, finished, info, put, run_row, started
 from tests.core.placement.modes.test_rolling_runs import FAILED, grant, start
 

@@ -15,10 +15,10 @@ from peercron.core.model.policies import Concurrency, MaxFailures, Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.planner.planner import Planner
 from peercron.core.reasons import words
-from peercron.daemon.overview.job_preview import notes
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_job
 from peercron.formats.jobspec.render import render_job
+from peercron.previews.job_preview import notes
 from tests.core.builders import NOW, cluster, complaint, definition, done, finished, info, put, refused, run_row
 from tests.core.invariants import violations
 from tests.core.placement.modes.test_parallel import die, end, nodes, ready, running, shard

@@ -80,7 +80,7 @@ def test_a_job_lacks_a_success_only_after_the_expected_time() -> None:
 
 
 def test_successes_that_the_ledger_has_dropped_are_not_taken_for_missing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.core.apply.ledger.LEDGER_KEPT_PER_JOB", 3)
+    monkeypatch.setattr("peercron.core.apply.slots.ledger.LEDGER_KEPT_PER_JOB", 3)
     state = cluster("a")
     put(state, "backup", trigger=ManualTrigger(), expect=Expect(success_ms=2 * HOUR))
     end_run(state, AttemptState.SUCCEEDED, NOW + HOUR)
@@ -91,7 +91,7 @@ def test_successes_that_the_ledger_has_dropped_are_not_taken_for_missing(monkeyp
 
 
 def test_a_job_that_fails_for_the_whole_period_lacks_a_success(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.core.apply.ledger.LEDGER_KEPT_PER_JOB", 3)
+    monkeypatch.setattr("peercron.core.apply.slots.ledger.LEDGER_KEPT_PER_JOB", 3)
     state = cluster("a")
     put(state, "backup", trigger=ManualTrigger(), expect=Expect(success_ms=2 * HOUR), retry=Retry(0))
     for minute in range(0, 180, 30):
@@ -101,7 +101,7 @@ def test_a_job_that_fails_for_the_whole_period_lacks_a_success(monkeypatch: pyte
 
 
 def test_a_job_lacks_a_success_although_skipped_slots_fill_its_ledger(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.core.apply.ledger.LEDGER_KEPT_PER_JOB", 3)
+    monkeypatch.setattr("peercron.core.apply.slots.ledger.LEDGER_KEPT_PER_JOB", 3)
     state = cluster("a")
     put(state, "backup", expect=Expect(success_ms=HOUR))
     for slot in range(1, 6):  # the first run does not end, so the later slots are skipped
@@ -189,7 +189,7 @@ def test_a_flow_that_waits_for_a_node_takes_no_time_yet() -> None:
 
 
 def test_a_success_counts_although_the_ledger_only_has_later_slots(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.core.apply.ledger.LEDGER_KEPT_PER_JOB", 3)
+    monkeypatch.setattr("peercron.core.apply.slots.ledger.LEDGER_KEPT_PER_JOB", 3)
     state = cluster("a")
     put(state, "backup", overlap=Overlap.FORBID, expect=Expect(success_ms=2 * HOUR))
     end_run(state, AttemptState.SUCCEEDED, NOW + HOUR)

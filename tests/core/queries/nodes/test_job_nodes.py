@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import OpenSession
 from peercron.core.model.members import Configuration, Role, Seat

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from peercron.core.apply import apply
-from peercron.core.apply.raft_configuration import configure
+from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.commands.members import ExpireSession
 from peercron.core.model.members import Configuration
 from peercron.core.queries.nodes.member_names_and_sessions import has_open_session, name_of, name_to_store, stays

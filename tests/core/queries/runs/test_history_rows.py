@@ -13,7 +13,7 @@ from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
 from peercron.core.model.triggers import EveryTrigger
 from peercron.core.queries.runs.history_rows import known_moves, marks_of_node, row_of_entry
-from peercron.views.history import LAST_LINE_LENGTH_MAX, known_rows, row_of_run
+from peercron.views.runs.history import LAST_LINE_LENGTH_MAX, known_rows, row_of_run
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, fired, job, only_run, put
 from tests.core.worker_builders import with_workers
 

@@ -8,7 +8,7 @@ from peercron.core.queries.runs.notes import notes_of
 from peercron.core.reasons import coded, words
 from peercron.core.reasons.texts import TEXTS
 from peercron.core.run_notes import noted
-from peercron.views.history import row_of_run
+from peercron.views.runs.history import row_of_run
 from tests.core.builders import NOW, cluster, info
 
 CUT = noted("cut")

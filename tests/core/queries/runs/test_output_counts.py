@@ -5,7 +5,7 @@ import pytest
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.execution import reasons
 from peercron.node.membership import last_reports
-from peercron.views.history import row_of_run
+from peercron.views.runs.history import row_of_run
 from tests.core.builders import NOW, cluster
 
 

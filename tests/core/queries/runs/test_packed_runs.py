@@ -10,7 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from peercron.core.apply import ledger, runs
+from peercron.core.apply.runs import runs
+from peercron.core.apply.slots import ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import DeleteJob
 from peercron.core.commands.runs import RunJob

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.apply import ledger
+from peercron.core.apply.slots import ledger
 from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.members import OpenSession

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 from unittest.mock import patch
 
-from peercron.core.apply.pool_rates import count_grant, count_start, store_rate
+from peercron.core.apply.pools.pool_rates import count_grant, count_start, store_rate
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import AttemptStarted
 from peercron.core.model.message_queues import QueueIndex

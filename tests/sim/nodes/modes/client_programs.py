@@ -12,7 +12,7 @@ from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.locks import Claim, LockKind
 from peercron.errors import OutcomeUnknown, Refused
 from peercron.node import NodeApi
-from peercron.node.commit import TIMEOUT_S
+from peercron.node.replication.commit import TIMEOUT_S
 from tests.sim.nodes.clients import NO_EFFECT, Request, commit, write
 from tests.sim.nodes.modes.jobs import FED_QUEUE, NAMESPACE, STOCK
 

@@ -9,9 +9,10 @@ from typing import Any
 from unittest.mock import patch
 
 from peercron.core import placement
-from peercron.core.apply import attempt_grants, placement_history, queue_deliveries
-from peercron.core.apply import shared_state as key
-from peercron.core.apply.queue_deliveries import settle_item
+from peercron.core.apply.coordination import shared_state as key
+from peercron.core.apply.queues import queue_deliveries
+from peercron.core.apply.queues.queue_deliveries import settle_item
+from peercron.core.apply.runs import attempt_grants, placement_history
 from peercron.core.apply.triggers import state_conditions as state_condition_triggers
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import SLICE_ENTRIES_PER_RECORD_MAX
@@ -30,7 +31,7 @@ from peercron.core.queries.locks import lock_taken
 from peercron.core.queries.pools.capacity import job_full, pool_full
 from peercron.core.reconciler import assignments
 from peercron.core.schedule import slice_mode
-from peercron.node import client_leases
+from peercron.node.coordination import client_leases
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.reporter import SliceReporter
 from peercron.node.slice_mode.runner import SliceRunner

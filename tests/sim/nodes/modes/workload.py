@@ -17,7 +17,7 @@ from peercron.core.model.idempotency import Once
 from peercron.core.model.jobs import Definition
 from peercron.errors import OutcomeUnknown, Refused
 from peercron.node import NodeApi
-from peercron.node.commit import TIMEOUT_S
+from peercron.node.replication.commit import TIMEOUT_S
 from tests.sim.nodes.clients import Clients, Request, write
 from tests.sim.nodes.modes import jobs
 from tests.sim.nodes.modes.client_programs import ConditionWriter, LockPrograms, QueueFeeder, QueuePrograms

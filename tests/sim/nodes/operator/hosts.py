@@ -6,10 +6,10 @@ import json
 from dataclasses import replace
 from typing import Any
 
-from peercron.daemon.replicas import enter_cluster
+from peercron.daemon.recovery.replicas import enter_cluster
 from peercron.errors import DataDirError, PeercronError, PeerRejected, Refused
 from peercron.formats.wire.frames import Credentials
-from peercron.node.data_dir import Identity
+from peercron.node.data_dir.data_dir import Identity
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.host import Host, Process, SimDependencies
 from tests.sim.nodes.workers.hosts import WEB, Fleet, WorkerHost

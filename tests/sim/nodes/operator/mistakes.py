@@ -12,7 +12,7 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from peercron.node import NodeApi
-from peercron.node.snapshot_restore import END_RUNS_S, RETRY_S, SnapshotUpload, restore_snapshot
+from peercron.node.restores.snapshot_restore import END_RUNS_S, RETRY_S, SnapshotUpload, restore_snapshot
 from tests.sim.nodes.guardian import AttemptRecord
 from tests.sim.nodes.operator.hosts import AnyHost, MemberHost, copy_directory, serves
 from tests.sim.nodes.operator.site import Site

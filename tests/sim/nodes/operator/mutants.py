@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from peercron.consensus.replica import Replica
-from peercron.core.apply import raft_configuration, snapshot_restore
+from peercron.core.apply.members import raft_configuration
+from peercron.core.apply.restores import snapshot_restore
 from peercron.core.cluster_state import ClusterState
 from peercron.node import Node
-from peercron.node.planning import Planning
+from peercron.node.leader.planning import Planning
 from peercron.worker import voter_search, worker
 from tests.sim.nodes.mutants import Mutant, instead
 from tests.sim.nodes.operator import scenes

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
-from peercron.node.snapshot_restore import restore_snapshot
+from peercron.node.restores.snapshot_restore import restore_snapshot
 from peercron.worker.voter_addresses import VoterAddresses
 from tests.sim.nodes.clients import put_job, write
 from tests.sim.nodes.faultless_cluster import QuietCluster

@@ -12,7 +12,7 @@ from peercron.core.commands.workers import RemoveWorker
 from peercron.core.queries.attempts.disconnected_attempts import all_disconnected
 from peercron.errors import PeercronError, Refused
 from peercron.node import NodeApi
-from peercron.node.commit import TIMEOUT_S
+from peercron.node.replication.commit import TIMEOUT_S
 from tests.sim.nodes.clients import Clients, Request, write
 from tests.sim.nodes.faults import SPREAD_MS
 from tests.sim.nodes.operator.hosts import AnyHost, MemberHost, OperatedWorkerHost

@@ -14,7 +14,7 @@ from peercron.formats.api.credentials import digest_of
 from peercron.formats.wire.worker_messages import REMOVED
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.injected_dependencies import OnFinished, OnStarted, WorkerDependencies
-from peercron.worker.unsent_outputs import Unsent, UnsentOutputs
+from peercron.worker.outputs.unsent_outputs import Unsent, UnsentOutputs
 from peercron.worker.worker import Worker
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.guardian import PLACES, Guardian, SimSupervisor

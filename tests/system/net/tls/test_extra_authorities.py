@@ -20,9 +20,9 @@ from peercron.core.model.runs import AttemptState
 from peercron.execution.probes.single_probe import Prober
 from peercron.system.net.tls.certificate_files import CertificateFiles
 from tests.alerts import conftest, test_mail
-from tests.execution import test_http_and_tcp_attempts as attempts
 from tests.execution.conftest import Harness
-from tests.execution.test_http_and_tcp_attempts import get, serve
+from tests.execution.http_calls import test_http_and_tcp_attempts as attempts
+from tests.execution.http_calls.test_http_and_tcp_attempts import get, serve
 from tests.worker.test_websockets import echo, serving
 
 node, outbox, mail_server = attempts.node, conftest.outbox, test_mail.serve  # fixtures

@@ -1,0 +1,1 @@
+"""Finds the problems that need a watcher, and sends the alerts that are due."""

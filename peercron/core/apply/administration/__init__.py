@@ -1,0 +1,1 @@
+"""Access tokens, stored secrets, the namespaces of teams, and the audit log."""

@@ -1,0 +1,1 @@
+"""Locks and the shared state, and the leases that keep them alive."""

@@ -1,0 +1,1 @@
+"""Jobs: their definitions, revisions, moves and deletion, and the files that declare them."""

@@ -1,0 +1,1 @@
+"""Members: their seats, sessions and health."""

@@ -1,0 +1,1 @@
+"""Queues: their items and deliveries, the jobs that consume them, and calls."""

@@ -1,0 +1,1 @@
+"""Runs and their attempts and shards, from the wait for a node to the result."""

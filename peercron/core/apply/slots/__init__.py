@@ -1,0 +1,1 @@
+"""Slots: which of them get a run, the ledger of their outcomes, and backfills, calendars and pauses."""

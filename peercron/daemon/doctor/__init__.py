@@ -1,4 +1,0 @@
-"""Finds probable mistakes: in this node for `peercron doctor`, and in a new job for its preview.
-
-The findings about the cluster are in `peercron.views.doctor`.
-"""

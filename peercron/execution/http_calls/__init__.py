@@ -1,0 +1,1 @@
+"""Attempts that are HTTP calls or TCP exchanges."""

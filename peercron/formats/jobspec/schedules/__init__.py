@@ -1,0 +1,1 @@
+"""Schedules for people: their meaning in words, and hints on the dialects of other products."""

@@ -1,0 +1,1 @@
+"""Builds responses: JSON, errors, streams, and reads that wait for a change."""

@@ -1,0 +1,1 @@
+"""The port and the connections of the server, and the ways of a request to its handler."""

@@ -1,0 +1,1 @@
+"""Carries out what a request changes: proposes its commands, or asks another member."""

@@ -1,0 +1,1 @@
+"""Defines in the cluster the jobs of imported modules, and those of an application."""

@@ -1,0 +1,1 @@
+"""The access tokens of a new cluster, and of a node that has just started."""

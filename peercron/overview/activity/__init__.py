@@ -1,0 +1,1 @@
+"""What has run in a period and what runs now, for `peercron report` and the home page."""

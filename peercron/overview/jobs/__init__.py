@@ -1,0 +1,1 @@
+"""The list of jobs: it sums up, searches, counts and sorts them."""

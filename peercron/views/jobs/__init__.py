@@ -1,0 +1,1 @@
+"""Why a job runs or does not run, and when it would."""

@@ -1,0 +1,1 @@
+"""What the settings of a namespace affect, and who uses the limits that all namespaces share."""

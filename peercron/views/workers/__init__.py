@@ -1,0 +1,1 @@
+"""Workers and their groups: counts, faults, and thousands of hosts at a glance."""
