@@ -39,10 +39,10 @@ from peercron.core.model.members import MemberInfo
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
-from peercron.node.history.failed_slots import open_troubles, usual_durations
 from peercron.node.history.history_file import HistoryFile, Retention
 from peercron.node.history.history_writer import History
 from peercron.node.history.queries import Window, count_jobs, count_outcomes, newest_runs, slots_of_job
+from peercron.node.history.slot_outcomes import open_troubles, usual_durations
 from peercron.node.history.weekly_statistics import weeks_of_job
 from peercron.node.replication.state_machine import StateMachine
 

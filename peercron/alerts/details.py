@@ -17,7 +17,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.alerts.expectations import duration_of_flow, expected_start_ms
-from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
+from peercron.core.queries.attempts.uncertain_attempts import disconnected_on
 from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.nodes.workers import workers_of
@@ -39,8 +39,7 @@ from peercron.views.runs.history import nodes_in_words, row_of_run
 from peercron.views.runs.shard_lines import SHARDS_TOLD_MAX, counts_line, group_lines
 from peercron.views.runs.shard_summaries import ERROR_CHARS_MAX, shard_rows, shard_summary
 from peercron.views.runs.waiting_runs import present_reason
-from peercron.views.workers.worker_faults import fault_lines
-from peercron.views.workers.workers import missed_workers
+from peercron.views.workers.workers import fault_lines, missed_workers
 
 #: A message quotes at most this many lines of the output of a failed run.
 OUTPUT_LINES: Final = 20

@@ -23,11 +23,10 @@ from peercron.client.errors import (
     no_response_error,
     reason_of,
 )
-from peercron.client.failover import PAUSE_S
 from peercron.client.idempotency import LIVE, STATUS, Progress, RepeatRule
 from peercron.client.kept_links import KeptLinks
 from peercron.client.request_encoding import Request, authorization, encode_body, implied_header, path_header
-from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
+from peercron.client.retry_loop import PAUSE_S, WITHOUT_EFFECT, RetryLoop
 from peercron.clock import Clock, SystemClock
 from peercron.errors import (
     Busy,

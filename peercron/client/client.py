@@ -8,7 +8,6 @@ from functools import partial
 from types import TracebackType
 
 from peercron.client import application
-from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection, Finder
 from peercron.client.default_addresses import default_addresses
 from peercron.client.endpoints import call
@@ -16,7 +15,7 @@ from peercron.client.events import stream_events
 from peercron.client.jobs import Jobs
 from peercron.client.json_types import EventView, Status
 from peercron.client.leases import OnLost
-from peercron.client.lock_holds import LockHold
+from peercron.client.lock_holds import LockHold, UnfinishedRequests
 from peercron.client.lock_options import LockOptions
 from peercron.client.lock_owner_name import process_name, thread_name
 from peercron.client.locks import Lock, LockSource, new_lock

@@ -30,11 +30,10 @@ from peercron.client.errors import (
     no_response_error,
     reason_of,
 )
-from peercron.client.failover import PAUSE_S
 from peercron.client.frame_connections import FrameConnections
 from peercron.client.idempotency import LIVE, STATUS, Progress, RepeatRule
 from peercron.client.request_encoding import Request, authorization, encode_body, implied_header, path_header
-from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
+from peercron.client.retry_loop import PAUSE_S, WITHOUT_EFFECT, RetryLoop
 from peercron.core.names import DEFAULT_NAMESPACE
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 from peercron.formats.api.caller_headers import OWN_HEADER

@@ -16,10 +16,17 @@ from types import TracebackType
 from typing import Any, Concatenate, Final, ParamSpec, TypedDict, TypeVar
 from weakref import WeakKeyDictionary
 
-from peercron.client.callers import Caller, as_coroutine_function, current_caller, task_or_thread
 from peercron.client.leases import OnLost
 from peercron.client.lock_options import LockOptions
-from peercron.client.lock_turns import Acquisition, Hold, Turns
+from peercron.client.lock_turns import (
+    Acquisition,
+    Caller,
+    Hold,
+    Turns,
+    as_coroutine_function,
+    current_caller,
+    task_or_thread,
+)
 from peercron.client.request_encoding import name_parts, seconds
 from peercron.core.names import DEFAULT_NAMESPACE
 from peercron.errors import LeaseLost, Refused

@@ -19,9 +19,8 @@ from typing import Any, Final
 from peercron.consensus import sync_times
 from peercron.consensus.clock_offsets import ClockOffsets
 from peercron.consensus.configurations import decode
-from peercron.consensus.election_rules import COPY_S, ElectionRules
+from peercron.consensus.election_rules import COPY_S, ElectionRules, FailureDetector
 from peercron.consensus.elections import Elections
-from peercron.consensus.failure_detector import FailureDetector
 from peercron.consensus.leadership_transfer import LeadershipTransfer
 from peercron.consensus.linearizable_reads import LinearizableReads
 from peercron.consensus.log_entry import Entry

@@ -11,15 +11,14 @@ import asyncio
 import logging
 import random
 import ssl
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
 from peercron.consensus.dialer import Address, Dialer
 from peercron.consensus.messages import ProtocolError
 from peercron.consensus.peer_connection import PeerConnection
-from peercron.consensus.tcp_connect import connect
 from peercron.errors import PeerRejected
 from peercron.formats.service_steps import received, step_views
 from peercron.formats.wire.frames import Claim, Credentials
@@ -28,6 +27,7 @@ from peercron.system import periodic
 from peercron.system.background_tasks import start_task
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import join_address, split_address
+from peercron.system.net.host_addresses import look_up
 from peercron.system.net.local_users import Sender
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.net.tls.handshake_errors import tls_errors, tls_failure
@@ -385,3 +385,41 @@ class Transport:
         if connection in self._guests:
             self._guests[connection] = None
             connection.send(pack(answer))
+
+
+# Connects to a member by TCP. The DNS look-up and the connection attempt have separate time limits.
+
+#: Time limit for the look-up of a host name. By default, Linux waits 5 s before it asks the second name server.
+LOOK_UP_TIMEOUT_S: Final = 15.0
+
+P = TypeVar("P", bound=asyncio.BaseProtocol)
+
+
+async def connect(
+    make_protocol: Callable[[], P], host: str, port: int, tls: ssl.SSLContext | None, timeout_s: float
+) -> tuple[asyncio.Transport, P]:
+    """Connect to a host. Its addresses are tried in turn, until one accepts the connection.
+
+    Args:
+        make_protocol: creates the asyncio protocol object for the connection.
+        host: a name or an IP address.
+        port: the TCP port.
+        tls: the TLS settings; None: connect without TLS.
+        timeout_s: time limit for each address, including the TLS handshake. The look-up of the name does not count.
+
+    Raises:
+        OSError, TimeoutError: the look-up or the TLS handshake failed, or no address accepted the connection in time.
+    """
+    loop = asyncio.get_running_loop()
+    async with asyncio.timeout(LOOK_UP_TIMEOUT_S):
+        addresses = await look_up(host)
+    while True:
+        address = addresses.pop(0)
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await loop.create_connection(
+                    make_protocol, address, port, ssl=tls, server_hostname=host if tls else None
+                )
+        except OSError as error:  # a TimeoutError is an OSError too
+            if isinstance(error, ssl.SSLError) or not addresses:
+                raise

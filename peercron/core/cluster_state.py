@@ -15,8 +15,8 @@ from peercron.core.model.deleted_jobs import DeletedJob
 from peercron.core.model.dependencies import Heard
 from peercron.core.model.event_log import EventLog, Facts, audit_event
 from peercron.core.model.event_statistics import Statistics
-from peercron.core.model.flows import End, Flow, FlowGraph, Step
-from peercron.core.model.health_results import Opinion
+from peercron.core.model.flows import End, Flow, FlowGraph, Step, UnrepairedFlow
+from peercron.core.model.health_checks import Opinion
 from peercron.core.model.history_rows import AuditEntry, Incident, Unwritten
 from peercron.core.model.idempotency import Answered
 from peercron.core.model.incoming_payloads import Payload, PayloadUpload
@@ -29,8 +29,7 @@ from peercron.core.model.members import Invitation, Member, Recovery, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.namespaces import EndedNamespace, Namespace
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
-from peercron.core.model.pool_queues import PoolIndex, Rank
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import PoolIndex, Rank, Rate
 from peercron.core.model.repairs import BackfillRow, Repair
 from peercron.core.model.revisions import Revision
 from peercron.core.model.rewinds import Rewind
@@ -40,7 +39,6 @@ from peercron.core.model.shared_state import Change, Key, KeyOrder
 from peercron.core.model.slice_mode import Slices
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.tokens import Token
-from peercron.core.model.unrepaired_flows import UnrepairedFlow
 from peercron.core.model.watched_files import SeenFile
 from peercron.core.model.workers import Worker, WorkerIndex, queue_of_group
 from peercron.core.stored_format import since
@@ -324,7 +322,7 @@ class ClusterState:
     #: The last rewind of the time. None: there was none.
     rewind: Rewind | None = since(6, default=None)
     #: When this cluster took over from another, by a recovery or a restore. 0: never.
-    #: See `queries.attempts.unknown_attempts`.
+    #: See `queries.attempts.uncertain_attempts`.
     took_over_ms: int = since(6, default=0)
     #: The last RECOVERIES_KEPT forced recoveries, the oldest first.
     last_recoveries: tuple[Recovery, ...] = since(6, default=())
@@ -343,7 +341,7 @@ class ClusterState:
     resource_owners: dict[str, str] = since(6, default_factory=dict)
     #: Pool -> its rate (absent: it has none).
     pool_rates: dict[str, Rate] = since(6, default_factory=dict)
-    #: Pool with a rate -> consecutive number -> when a start was recorded, oldest first. See `queries.pools.rates`.
+    #: Pool with a rate -> consecutive number -> when a start was recorded, oldest first. See `queries.pools.queues`.
     pool_starts: dict[str, dict[int, int]] = since(6, default_factory=dict)
     #: Pool with a rate -> run id -> token of a live attempt that is not known to have started (absent: none).
     pool_grants: dict[str, dict[str, int]] = since(6, default_factory=dict)
@@ -418,14 +416,14 @@ class ClusterState:
     #: Transient: numbers of live attempts, for example of a job or a pool; see `queries.pools.capacity.count_all`.
     #: None: not counted yet.
     occupied: dict[str, int] | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
-    #: Transient: uids of all jobs in order of creation; see `views.job_pagination`. None: not computed yet.
+    #: Transient: uids of all jobs in order of creation; see `views.pagination`. None: not computed yet.
     job_order: list[str] | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: namespace -> uids of its jobs, oldest first. None: not computed yet.
     #: See `queries.jobs.namespace_jobs`.
     namespace_jobs: dict[str, list[str]] | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
     )
-    #: Transient: namespace -> its keys in order of name; see `views.sorted_key_names`.
+    #: Transient: namespace -> its keys in order of name; see `views.pagination`.
     key_orders: dict[str, KeyOrder] = field(
         default_factory=dict, compare=False, repr=False, metadata={"transient": True}
     )

@@ -10,7 +10,7 @@ from typing import Final
 KNOWN_DEFAULTS: Final = "PEERCRON_KNOWN_DEFAULTS"
 #: The same for a later step that no import declares. It reports only the names of its parameters.
 KNOWN_NAMES: Final = "PEERCRON_KNOWN_NAMES"
-#: Precedes a taken param that the cluster knows only from an earlier attempt; see `queries.flows.taken_params`.
+#: Precedes a taken param that the cluster knows only from an earlier attempt; see `queries.flows.signature_defaults`.
 REPORTED: Final = "?"
 #: This variable is set if other jobs run after the attempt's job.
 HAS_LATER_STEPS: Final = "PEERCRON_HAS_LATER_STEPS"

@@ -40,14 +40,15 @@ from peercron.execution.job_classes.job_logging import JobLogging
 from peercron.execution.job_classes.process_exit import (
     AT_A_STOP,
     ProcessExit,
+    TermSignal,
     exit_at_once,
     exit_code_of,
     exit_if_forked,
+    keep_term_from_children,
     listed,
     remember_threads_of_imports,
 )
 from peercron.execution.job_classes.process_state import ProcessState
-from peercron.execution.job_classes.term_signal import TermSignal, keep_term_from_children
 from peercron.execution.job_classes.thread_locals import watch_thread_locals
 from peercron.execution.job_classes.work import result_of
 from peercron.execution.reasons import NOT_AN_APPLICATION

@@ -20,8 +20,7 @@ from urllib.parse import quote
 from peercron.clock import Clock
 from peercron.core.limits import PROCESSES_MAX_MAX
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.script_names import name_of_copy
-from peercron.core.model.task_kinds import Background, ClassTask, CommandTask
+from peercron.core.model.task_kinds import Background, ClassTask, CommandTask, name_of_copy
 from peercron.execution import reasons
 from peercron.execution.constants import CONTAINER_PROCESSES_MAX, LINE_BYTES_MAX, MEASURE_WAIT_S, PROCESSES_MAX
 from peercron.execution.guardian.protocol import Holds, Launch, encode

@@ -11,10 +11,9 @@ from aiohttp import web
 from peercron.background.tasks import BackgroundTasks
 from peercron.clock import Clock, SystemClock
 from peercron.errors import Refused
-from peercron.http_api.auth.auth import TOKEN_SYNC, TokenSync, authorize
+from peercron.http_api.auth.auth import GROUP_RIGHTS, TOKEN_SYNC, GroupRights, TokenSync, authorize
 from peercron.http_api.auth.caller_limits import ENDPOINT
 from peercron.http_api.auth.definition_access import without_foreign_jobs
-from peercron.http_api.auth.group_rights import GROUP_RIGHTS, GroupRights
 from peercron.http_api.auth.origin_and_host_checks import reject_cross_origin
 from peercron.http_api.auth.reverse_proxies import read_proxy_headers, restore_paths
 from peercron.http_api.auth.route_access import authorize_id, needs_check_of_id
@@ -31,10 +30,9 @@ from peercron.http_api.interfaces import (
     STATE_FEED,
 )
 from peercron.http_api.parsing.request_parameters import Handler, Route, allows_stale, check_names, fresh_state
-from peercron.http_api.responses.errors import SERVER_LOG, BadRequest, handle_errors
+from peercron.http_api.responses.errors import SERVER_LOG, USAGES, BadRequest, handle_errors
 from peercron.http_api.responses.polled_results import REUSED_RESULTS
 from peercron.http_api.responses.response import LAST_CHANGES, LastChanges, add_headers
-from peercron.http_api.responses.shared_limits import USAGES
 from peercron.http_api.route_table import ROUTES
 from peercron.http_api.routes.administration.snapshots import IN_PROGRESS
 from peercron.http_api.routes.coordination.websocket_requests import FRAME_CONNECTIONS, stop_frame_connections

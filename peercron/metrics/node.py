@@ -22,7 +22,7 @@ from prometheus_client.core import Metric
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
-from peercron.core.queries.attempts.disconnected_attempts import all_disconnected
+from peercron.core.queries.attempts.uncertain_attempts import all_disconnected
 from peercron.formats.api.cluster import Status
 from peercron.metrics.cluster import cluster_metrics
 from peercron.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram

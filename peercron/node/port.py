@@ -18,7 +18,7 @@ from peercron.node.history.damage import Loss
 from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question
 from peercron.node.python_jobs.jobs_from_modules import ModuleResult
 from peercron.node.workers.connections import Origin, WorkerConnection
-from peercron.node.workers.output_uploads import OutputKeeper
+from peercron.node.workers.outputs import OutputKeeper
 from peercron.system.config.settings import Settings
 from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.views.problems.problem import PlanningStop

@@ -13,7 +13,7 @@ from peercron.access.sight import sight_of
 from peercron.access.visible_state import visible_state
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.attempts.disconnected_attempts import is_disconnected
+from peercron.core.queries.attempts.uncertain_attempts import is_disconnected
 from peercron.core.queries.leftovers import is_of_purged_team, purged_index
 from peercron.formats.api.cluster import Status
 from peercron.node.history.history_file import Answer, Question

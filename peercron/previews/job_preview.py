@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, time, timedelta
 from itertools import chain
+from typing import Final, NamedTuple
 
 from peercron.access.sight import sight_of
 from peercron.core.apply.slots.calendars import after_edit
@@ -30,8 +31,8 @@ from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.nodes.workers import each_node_for, worker_index, worker_named
 from peercron.core.queries.secrets import find_secret
 from peercron.core.queries.slots.misfire_and_overlap import window_ms
-from peercron.core.schedule.calendars import next_included_slot, schedule_of, zone_of
-from peercron.core.schedule.slots import depends_on_uid, next_slot, runs_after_gap, skipped_local_time
+from peercron.core.schedule.calendars import day_of, next_included_slot, schedule_of, zone_of
+from peercron.core.schedule.slots import depends_on_uid, latest_slots, next_slot, runs_after_gap, skipped_local_time
 from peercron.doctor.cluster.alerts import notes_on_channels
 from peercron.doctor.cluster.namespaces import notes_on_hosts
 from peercron.formats.api.jobs_toml import Preview
@@ -40,7 +41,6 @@ from peercron.formats.jobspec.schedules.in_words import schedule_in_words
 from peercron.previews.inheritance_preview import Inheritance
 from peercron.previews.join_preview import notes_on_join
 from peercron.previews.slot_changes import notes_on_slots
-from peercron.previews.slot_gaps import longest_gap
 from peercron.units import format_duration, format_instant
 from peercron.views.jobs.calendar_ends import calendar_trouble
 from peercron.views.name_lists import first_names
@@ -345,3 +345,54 @@ def _notes_on_workers(state: ClusterState, definition: Definition) -> Iterator[s
         for each in each_node_for(state, definition)
     ):
         yield f"where: no worker of {', '.join(definition.workers)} matches, so the job cannot run"
+
+
+# Finds the longest time between two slots of a job that its calendars let run.
+
+_DAY_MS: Final = 86_400_000
+#: The search covers this time after the first slot, and the whole gap in which it ends.
+SEARCHED_MS: Final = 367 * _DAY_MS
+#: A schedule repeats its seconds in each minute, its minutes in each hour, and its hours on each day. So a few steps
+#: of each size show all gaps within a day: (size of a step in ms, number of steps).
+_WITHIN_A_DAY: Final = ((1, 60), (60_000, 60), (3_600_000, 24))
+
+
+class Gap(NamedTuple):
+    """Two slots without another one between them."""
+
+    from_ms: int
+    to_ms: int
+
+    @property
+    def length_ms(self) -> int:
+        return self.to_ms - self.from_ms
+
+
+def longest_gap(job: Job, calendars: Mapping[str, tuple[str, ...]], after_ms: int) -> Gap | None:
+    """Return the first of the longest gaps in the next year, or None without two further slots.
+
+    Raises ScheduleError.
+    """
+    first_ms = next_included_slot(job, calendars, after_ms)
+    if first_ms is None:
+        return None
+    gaps = [gap for step_ms, count in _WITHIN_A_DAY for gap in _gaps(job, calendars, first_ms, step_ms, count)]
+    gaps += _gaps(job, calendars, first_ms, _DAY_MS, SEARCHED_MS // _DAY_MS + 1)
+    return max(sorted(gaps), key=lambda gap: gap.length_ms, default=None)
+
+
+def _gaps(job: Job, calendars: Mapping[str, tuple[str, ...]], first_ms: int, step_ms: int, count: int) -> Iterator[Gap]:
+    """Yield the gap behind the last slot of each of the next `count` minutes, hours or days that have a slot."""
+    trigger, slot_ms = job.definition.trigger, first_ms
+    for _ in range(count):
+        if slot_ms - first_ms > SEARCHED_MS or slot_ms > INSTANT_MS_MAX - 2 * _DAY_MS:
+            return
+        tomorrow = datetime.combine(day_of(trigger, slot_ms) + timedelta(days=1), time(), zone_of(trigger))
+        midnight_ms = int(tomorrow.timestamp()) * 1_000
+        end_ms = midnight_ms - (midnight_ms - slot_ms - 1) // step_ms * step_ms if step_ms < _DAY_MS else midnight_ms
+        last_ms = (slot_ms, *latest_slots(schedule_of(job, calendars), slot_ms, end_ms - 1, job.uid, 1))[-1]
+        next_ms = next_included_slot(job, calendars, last_ms)
+        if next_ms is None:
+            return
+        yield Gap(last_ms, next_ms)
+        slot_ms = next_ms

@@ -17,9 +17,8 @@ from peercron.core.model.runs import AttemptState, Run
 from peercron.core.names import ANY_RESULT, RESULTS_MISSING
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
 from peercron.core.queries.flows.elements import params_with_element, typed_params_json
-from peercron.core.queries.flows.signature_defaults import variables_for_report
+from peercron.core.queries.flows.signature_defaults import imported_names, taken_names, variables_for_report
 from peercron.core.queries.flows.step_results import earlier_results, variables_for_python
-from peercron.core.queries.flows.taken_params import imported_names, taken_names
 from peercron.core.queries.queues.call_retries import progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import item_facts

@@ -13,7 +13,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES, Attempt, LedgerEntry, Run, RunState
 from peercron.core.placement.modes.turns import turn_order
 from peercron.core.placement.shard_actions import shard_id
-from peercron.core.queries.attempts.disconnected_attempts import disconnected_on, is_disconnected
+from peercron.core.queries.attempts.uncertain_attempts import disconnected_on, is_disconnected
 from peercron.core.queries.flows.elements import element_of
 from peercron.core.queries.flows.packed_flows import flow_of_slot
 from peercron.core.queries.jobs.pauses import shown_end_ms

@@ -24,8 +24,7 @@ from peercron.worker.lease import (
     until_next_heartbeat_s,
 )
 from peercron.worker.reports import Reports
-from peercron.worker.voter_addresses import VoterAddresses
-from peercron.worker.voter_search import Found, VoterSearch
+from peercron.worker.voter_search import Found, VoterAddresses, VoterSearch
 
 log = logging.getLogger(__name__)
 

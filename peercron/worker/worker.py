@@ -36,11 +36,11 @@ from peercron.worker.identity import IdentityFile
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.outputs import output_files
 from peercron.worker.outputs.output_deliveries import OutputDeliveries
-from peercron.worker.outputs.output_limits import OutputLimits
+from peercron.worker.outputs.output_files import OutputLimits
 from peercron.worker.received_assignments import ReceivedAssignments
 from peercron.worker.reports import Reports
 from peercron.worker.session import ForOwner, WorkerSession
-from peercron.worker.voter_addresses import VoterAddresses
+from peercron.worker.voter_search import VoterAddresses
 
 log = logging.getLogger(__name__)
 

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from peercron.client import background_retries
-from peercron.client.background_retries import CLOSE_TIMEOUT_S, RETRY_PAUSE_S, UnfinishedRequests
+from peercron.client import lock_holds
+from peercron.client.lock_holds import CLOSE_TIMEOUT_S, RETRY_PAUSE_S, UnfinishedRequests
 from peercron.errors import NoLeader, PeercronError, Refused
 from tests.manual_time_loop import run_in_manual_time
 from tests.polling import until
@@ -18,7 +18,7 @@ from tests.polling import until
 async def test_a_request_is_sent_until_it_is_answered(
     answer: PeercronError | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(background_retries, "RETRY_PAUSE_S", 0)
+    monkeypatch.setattr(lock_holds, "RETRY_PAUSE_S", 0)
     requests, sent = UnfinishedRequests(), 0
 
     async def send() -> None:

@@ -16,7 +16,7 @@ from peercron.client import Change, Client, Entry
 from peercron.client.blocking_connection import Answer
 from peercron.client.request_encoding import Request
 from peercron.core.apply import idempotency
-from peercron.core.apply.coordination import shared_state_history
+from peercron.core.apply.coordination import shared_state
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.event_log import EventLog
@@ -158,7 +158,7 @@ async def test_a_watch_resumes_at_another_node(start_site: StartSite, monkeypatc
 async def test_a_watch_that_is_too_far_behind_raises_compacted(
     client: Client, site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(shared_state_history, "CHANGES_KEPT", 1)
+    monkeypatch.setattr(shared_state, "CHANGES_KEPT", 1)
     first = await client.state.put("k", 1)
     for _ in range(3):
         done(site.node.state, PutKey("default", "k", b"2"))

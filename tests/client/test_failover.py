@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.client.failover import Failover
+from peercron.client.retry_loop import Failover
 from peercron.errors import NoLeader, Unreachable
 
 ADDRESSES = ("a", "b", "c")

@@ -7,10 +7,9 @@ from typing import Any
 
 import pytest
 
-from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.endpoints import arguments_of
 from peercron.client.leases import ClientLease, Grant, RenewedLease
-from peercron.client.lock_holds import ASK_AGAIN_S, WAIT_S_MAX, LockHold
+from peercron.client.lock_holds import ASK_AGAIN_S, WAIT_S_MAX, LockHold, UnfinishedRequests
 from peercron.client.lock_options import LockOptions
 from peercron.client.session import SessionManager
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable

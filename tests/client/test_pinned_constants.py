@@ -7,18 +7,17 @@ from types import ModuleType
 import pytest
 
 from peercron.client import (
-    background_retries,
     blocking_connection,
     connection,
     errors,
     events,
-    failover,
     frame_connections,
     jobs,
     leases,
     lock_holds,
     queues,
     request_encoding,
+    retry_loop,
     session,
 )
 from peercron.client import shared_state as state
@@ -34,7 +33,7 @@ LIMITS: dict[ModuleType, dict[str, float]] = {
     },
     connection: {"CONNECT_S": 2.0, "SEPARATE_REQUESTS_MAX": 32, "HEARTBEAT_S": 10.0, "LINE_BYTES_MAX": 4 * MIB},
     events: {"RETRY_S": 0.2},
-    failover: {"PAUSE_S": 0.1, "ANSWER_S": 1.5, "_AT_ONCE_S": 0.2},
+    retry_loop: {"PAUSE_S": 0.1, "ANSWER_S": 1.5, "_AT_ONCE_S": 0.2},
     frame_connections: {
         "BODY_BYTES_MAX": 64 * KIB,
         "REQUESTS_MAX": 512,
@@ -51,7 +50,7 @@ LIMITS: dict[ModuleType, dict[str, float]] = {
     errors: {"STREAM_SILENCE_S": 15.0},
     session: {"TTLS_MAX": 2.0, "DELAY_S": 2.0},
     state: {"PAGE": 1_000},
-    background_retries: {"RETRY_PAUSE_S": 0.5, "CLOSE_TIMEOUT_S": 0.5},
+    lock_holds: {"RETRY_PAUSE_S": 0.5, "CLOSE_TIMEOUT_S": 0.5},
 }
 
 

@@ -274,7 +274,7 @@ async def test_a_cancelled_acquire_before_close_leaves_no_lock_behind(site: Site
 
 
 async def test_a_release_without_an_answer_is_retried(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.client.background_retries.RETRY_PAUSE_S", 0.02)
+    monkeypatch.setattr("peercron.client.lock_holds.RETRY_PAUSE_S", 0.02)
     async with Client(site.url, timeout="100ms") as client:
         async with client.lock("a"):
             site.node.fails = NoLeader()

@@ -7,8 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from peercron.consensus.election_rules import ElectionRules
-from peercron.consensus.failure_detector import FailureDetector
+from peercron.consensus.election_rules import ElectionRules, FailureDetector
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 DEFERRED_PREVOTE_S = 0.25

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peercron.consensus.failure_detector import FailureDetector
+from peercron.consensus.election_rules import FailureDetector
 from peercron.system.config.timeouts import PROFILES
 from tests.consensus.replica_harness import ReplicaHarness
 

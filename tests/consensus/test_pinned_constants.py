@@ -13,7 +13,7 @@ from peercron.consensus import (
     clock_offsets,
     dialer,
     driver,
-    failure_detector,
+    election_rules,
     file_operations,
     journal,
     journal_frames,
@@ -33,7 +33,7 @@ EXPECTED: dict[ModuleType, dict[str, Any]] = {
     clock_offsets: {"FRESH_S": 5.0, "STEP_MS": 100, "JUMP_MS": 500, "DRIFT_SHARE": 0.02},
     dialer: {"BACKOFF_S": (0.02, 0.5), "SECOND_DIAL_S": 1.0, "DISCOVERY_S": 3.0},
     driver: {"LATE_HEARTBEATS": 2},
-    failure_detector: {"DELAYS": 4, "HALF_LIFE_S": 60.0},
+    election_rules: {"DELAYS": 4, "HALF_LIFE_S": 60.0},
     file_operations: {
         "FREED_AT_ONCE": 4 * MIB,
         "FREE_PAUSE_S": 0.005,

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from peercron.clock import ManualClock
-from peercron.consensus.tcp_connect import connect
+from peercron.consensus.transport import connect
 from tests.consensus.loopback_transports import HOST, Network
 
 pytestmark = pytest.mark.usefixtures("idle_time")

@@ -52,7 +52,7 @@ from peercron.core.model.runs import (
 )
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger, ProbeTrigger, QueueTrigger, Trigger
-from peercron.core.queries.attempts.disconnected_attempts import is_of_old_cluster
+from peercron.core.queries.attempts.uncertain_attempts import is_of_old_cluster
 from peercron.core.queries.jobs import namespace_jobs
 from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.queries.pools.capacity import count_all

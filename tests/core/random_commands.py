@@ -32,7 +32,6 @@ from peercron.core.commands.jobs import (
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
 from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
-from peercron.core.commands.merged_histories import RaiseGeneration, RecordSuccesses
 from peercron.core.commands.message_queues import (
     AckItems,
     CancelItem,
@@ -77,6 +76,8 @@ from peercron.core.commands.snapshot_restore import (
     AdoptSnapshot,
     BeginRestore,
     EndRuns,
+    RaiseGeneration,
+    RecordSuccesses,
     StageSnapshot,
     StageSuccesses,
     StopAwaitingWorkers,
@@ -84,8 +85,7 @@ from peercron.core.commands.snapshot_restore import (
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.limits import NODE_RUNS_MAX, SLICE_MS_MIN
 from peercron.core.model.alerts import ChannelKind
-from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, EndpointProbe, FileProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, EndpointProbe, FileProbe, HealthReport
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.job_statuses import JobStatus, Pause

@@ -12,7 +12,7 @@ from peercron.core.commands.message_queues import CancelItem, PutItem, Reschedul
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptStarted, RunJob
 from peercron.core.model.policies import Concurrency, Mode, Overlap
-from peercron.core.model.rates import NO_RATE, Rate
+from peercron.core.model.pools import NO_RATE, Rate
 from peercron.core.model.triggers import ManualTrigger
 from tests.core import random_waits
 from tests.core.builders import definition

@@ -13,10 +13,9 @@ from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.commands.jobs import Fire, PauseJob, PutJob
 from peercron.core.commands.runs import AttemptFinished
 from peercron.core.model.alerts import PingSignal
-from peercron.core.model.containers import Container
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import ExitCodes, Move
-from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.task_kinds import CommandTask, Container
 from peercron.core.model.triggers import REPEATING, TIMED, CronTrigger
 from tests.core.random_commands import some_command
 

@@ -9,8 +9,7 @@ from peercron.core.commands import Command
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.runs import AttemptFinished
-from peercron.core.model.health_checks import TRIGGER_CHECK, Check, FileProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import TRIGGER_CHECK, Check, FileProbe, HealthReport
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ProbeTrigger

@@ -21,7 +21,7 @@ from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, CancelRun, ExpireAttempt, ExtendAttempt, RunJob
 from peercron.core.commands.workers import RemoveOfflineWorkers, RemoveWorker, SetFaults, WorkerReport
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.policies import Backoff, Concurrency, Guarantee, MaxFailures, Mode, Overlap, Retry, RetryOn
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask

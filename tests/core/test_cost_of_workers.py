@@ -19,7 +19,7 @@ from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import CancelRun, PlaceRun, RunJob
 from peercron.core.commands.workers import RemoveWorker, WorkerReport
 from peercron.core.limits import WORKERS_MAX
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.policies import Concurrency, MaxFailures, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.triggers import ManualTrigger

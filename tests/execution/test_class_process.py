@@ -26,8 +26,7 @@ import pytest
 
 from peercron.errors import ConfigError, Problem
 from peercron.execution import class_process
-from peercron.execution.job_classes.process_exit import exit_code_of
-from peercron.execution.job_classes.term_signal import TermSignal
+from peercron.execution.job_classes.process_exit import TermSignal, exit_code_of
 from peercron.execution.job_classes.work import result_of
 from peercron.jobs import class_loader
 from peercron.system import linux

@@ -4,7 +4,7 @@ import pytest
 
 from peercron.core.model.members import Role, Seat
 from peercron.core.model.policies import Concurrency, FlowPolicy, Mode, Overlap
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.resources import DeclaredPool
 from peercron.core.model.triggers import ManualTrigger
 from peercron.previews.job_files.job_file_resources import PlannedResources

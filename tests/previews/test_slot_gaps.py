@@ -12,8 +12,7 @@ from peercron.core.model.policies import Expect
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
 from peercron.core.schedule.calendars import left_out
 from peercron.core.schedule.slots import slots_between
-from peercron.previews.job_preview import notes
-from peercron.previews.slot_gaps import longest_gap
+from peercron.previews.job_preview import longest_gap, notes
 from tests.core.builders import HOUR, SECOND, definition
 
 DAY = 24 * HOUR

@@ -182,7 +182,7 @@ def test_each_rule_is_needed(play, rule, broken) -> None:
 
 
 def test_the_wait_for_unknown_attempts_of_members_is_needed() -> None:
-    with patch("peercron.core.queries.attempts.unknown_attempts.WAIT_PERCENT", 50):
+    with patch("peercron.core.queries.attempts.uncertain_attempts.WAIT_PERCENT", 50):
         assert guardian_of_an_old_member_holds_an_attempt("recover").overlaps
 
 

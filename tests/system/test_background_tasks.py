@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import peercron
-from peercron.client.background_retries import UnfinishedRequests
+from peercron.client.lock_holds import UnfinishedRequests
 from peercron.system.background_tasks import Tasks, start_task
 
 pytestmark = pytest.mark.usefixtures("idle_time")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.doctor.cluster.problems import check_of, finding_of
-from peercron.node.history.failed_slots import Trouble
+from peercron.node.history.slot_outcomes import Trouble
 from peercron.views.findings import Finding
 from peercron.views.problems.activity_report import ReportLine, problem_line
 from peercron.views.problems.problem import ListedProblem

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.commands.jobs import DeleteJob
-from peercron.views.job_pagination import is_uid, place_after, uids_in_order
+from peercron.views.pagination import is_uid, place_after, uids_in_order
 from tests.core.builders import cluster, done, job, put
 
 

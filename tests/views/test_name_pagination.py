@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.views.name_pagination import page_of_names, page_of_sorted
+from peercron.views.pagination import page_of_names, page_of_sorted
 
 
 @pytest.mark.parametrize(

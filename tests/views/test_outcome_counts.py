@@ -2,7 +2,7 @@
 
 import pytest
 
-from peercron.views.outcome_counts import ended_counts
+from peercron.views.report_texts import ended_counts
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from peercron.views.repeat_texts import repeats_text
+from peercron.views.report_texts import repeats_text
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 from copy import deepcopy
 
 from peercron.core.commands.secrets import DeleteSecret, ReencryptSecret, SetSecret
-from peercron.views.restored_secrets import secret_changes
+from peercron.views.restores import secret_changes
 from tests.core.apply.administration.test_secrets import ciphertext
 from tests.core.builders import NOW, cluster, done
 

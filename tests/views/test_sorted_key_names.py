@@ -7,13 +7,13 @@ import random
 import pytest
 
 from peercron.core.commands.shared_state import DeleteKey, PutKey
-from peercron.views import sorted_key_names
-from peercron.views.sorted_key_names import names_after, sort_keys
+from peercron.views import pagination
+from peercron.views.pagination import names_after, sort_keys
 from tests.core.builders import cluster, done
 
 
 def test_names_are_complete_and_in_order_while_keys_come_and_go(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sorted_key_names, "SORTED_AT_ONCE", 8)
+    monkeypatch.setattr(pagination, "SORTED_AT_ONCE", 8)
     state, rng = cluster("a"), random.Random(1)
     for step in range(1_500):
         name = f"k{rng.randrange(60)}"
@@ -35,7 +35,7 @@ def test_names_are_complete_and_in_order_while_keys_come_and_go(monkeypatch: pyt
 
 
 def test_the_order_is_cached_only_while_many_names_are_missing_from_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sorted_key_names, "SORTED_AT_ONCE", 4)
+    monkeypatch.setattr(pagination, "SORTED_AT_ONCE", 4)
     state, cached = cluster("a"), []
     for name in "hgfedcba":
         done(state, PutKey("n", name, b""))
@@ -45,7 +45,7 @@ def test_the_order_is_cached_only_while_many_names_are_missing_from_it(monkeypat
 
 
 def test_no_order_is_cached_for_a_namespace_that_loses_its_last_key(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sorted_key_names, "SORTED_AT_ONCE", 2)
+    monkeypatch.setattr(pagination, "SORTED_AT_ONCE", 2)
     state = cluster("a")
     for name in "ab":
         done(state, PutKey("n", name, b""))
@@ -58,7 +58,7 @@ def test_no_order_is_cached_for_a_namespace_that_loses_its_last_key(monkeypatch:
 
 
 def test_many_names_are_sorted_in_several_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sorted_key_names, "SORTED_AT_ONCE", 2)
+    monkeypatch.setattr(pagination, "SORTED_AT_ONCE", 2)
     state = cluster("a")
     for name in "fedcba":
         done(state, PutKey("n", name, b""))

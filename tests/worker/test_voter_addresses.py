@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from peercron.worker.voter_addresses import VoterAddresses
+from peercron.worker.voter_search import VoterAddresses
 
 LEARNED = ("https://b", "http://c", "https://127.0.0.1:8400", "https://user@d", "ftp://e")
 

@@ -23,10 +23,8 @@ from peercron.core.queries.alerts.recipients import channels_to_remind, untold_c
 from peercron.core.queries.nodes.late_founders import real_problems
 from peercron.core.reasons import coded, shortened
 from peercron.doctor.cluster.members import of_cluster
-from peercron.doctor.node.backups import backup_findings
 from peercron.doctor.node.certificates import certificate_findings
-from peercron.doctor.node.clock import clock_findings
-from peercron.doctor.node.disk import FullDisk, disk_findings, full_disk
+from peercron.doctor.node.host import FullDisk, backup_findings, clock_findings, disk_findings, full_disk
 from peercron.errors import ProposalError
 from peercron.node.port import NodePort
 from peercron.system.cooperative_iteration import filter_cooperatively, iterate_cooperatively

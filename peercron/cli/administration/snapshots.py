@@ -7,15 +7,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from peercron.cli.administration import backups
-from peercron.cli.administration.restore_preview import print_after_result, print_before_restore, print_dry_run
 from peercron.cli.errors import Conflict
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
-from peercron.cli.output import print_line, print_record
+from peercron.cli.output import print_data_line, print_labelled, print_line, print_record
 from peercron.cli.progress import format_size, progress_line
 from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.errors import OutcomeUnknown, PeercronError, Refused
@@ -28,7 +27,8 @@ from peercron.units import counted, format_instant
 
 if TYPE_CHECKING:
     from peercron.client.blocking_connection import Upload
-    from peercron.formats.api.snapshots import Restored, RestorePreview
+    from peercron.formats.api.snapshots import LostSlots, Restored, RestorePreview
+    from peercron.system.text.time_zones import Zone
 
 PIECE_BYTES = 256 * 1024
 #: If a node sends nothing for this long while a snapshot is saved, the node has died or hangs.
@@ -239,3 +239,62 @@ def _pieces(file: Path) -> Iterator[bytes]:
     with file.open("rb") as source:
         while piece := source.read(PIECE_BYTES):
             yield piece
+
+
+# The lines with which `peercron snapshot restore` shows what it will do.
+
+#: A list names this many slots. The JSON has more.
+SLOTS_SHOWN_MAX: Final = 50
+
+
+def print_dry_run(options: Options, preview: RestorePreview, *, paused: bool) -> None:
+    """Print the preview as the result of the command. With -o name, that is the ids of the runs that would start."""
+    if options.output == "name":
+        for run_id in filter(None, [slot["run"] for slot in preview["starting"]["slots"]]):
+            print_data_line(run_id)
+    else:
+        print_record(options, preview, _lines(options.zone, preview, paused=paused))
+
+
+def print_before_restore(options: Options, preview: RestorePreview, *, paused: bool) -> None:
+    """Print the preview for a person, where the question will be."""
+    print_labelled(options, _lines(options.zone, preview, paused=paused), err=True)
+    print_line("", err=True)
+
+
+def print_after_result(options: Options, preview: RestorePreview, *, paused: bool) -> None:
+    """Print the preview below the table with the result, whose first lines a script may read."""
+    if options.output == "table":
+        print_line("")
+        print_labelled(options, _lines(options.zone, preview, paused=paused))
+
+
+def _lines(zone: Zone, preview: RestorePreview, *, paused: bool) -> list[tuple[str, str]]:
+    """Return labels and texts. A text is empty if there is nothing to say."""
+    succeeded, not_started = preview["succeeded"]["count"], _listed(zone, preview["not_started"])
+    why = "at_most_once: they may have started; `peercron run retry RUN` starts one"
+    return [
+        ("will run", _listed(zone, preview["starting"]) or "no past slot"),
+        ("will not start", not_started and f"{not_started}\n{why}"),
+        ("will not repeat", f"{counted(succeeded, 'slot')} with a known success" if succeeded else ""),
+        ("will skip", "the slots from the snapshot until `peercron resume`" if paused else ""),
+        ("secrets go back", "\n".join(map(_short, preview["secrets_going_back"]))),
+        ("secrets vanish", "\n".join(map(_short, preview["secrets_vanishing"]))),
+        *(("note", note) for note in preview["notes"]),
+    ]
+
+
+def _listed(zone: Zone, found: LostSlots) -> str:
+    slots = found["slots"][:SLOTS_SHOWN_MAX]
+    width = max((len(_short(each["job"])) for each in slots), default=0)
+    lines = [
+        f"{_short(each['job']):<{width}}  {zone.phrase(each['scheduled_for'])}  {each['run'] or '(a step, no ID yet)'}"
+        for each in slots
+    ]
+    if more := found["count"] - len(slots):
+        lines.append(f"and {more} more; `--dry-run -o json` lists more")
+    return "\n".join(lines)
+
+
+def _short(key: str) -> str:
+    return key.removeprefix("default/")

@@ -43,7 +43,6 @@ import peercron.core.apply.modes.contend
 import peercron.core.apply.modes.slice_mode
 import peercron.core.apply.pools.pools
 import peercron.core.apply.queues.message_queues
-import peercron.core.apply.queues.moved_calls
 import peercron.core.apply.queues.queue_deliveries
 import peercron.core.apply.queues.queue_item_runs
 import peercron.core.apply.queues.waiting_items
@@ -63,7 +62,6 @@ import peercron.core.apply.slots.cluster_pause
 import peercron.core.apply.slots.due_slots
 import peercron.core.apply.triggers.events
 import peercron.core.apply.triggers.incoming_payloads
-import peercron.core.apply.workers.reports
 import peercron.core.apply.workers.sessions  # noqa: F401
 from peercron.core import feature_level as levels
 from peercron.core.apply.administration.audit import apply_for
@@ -76,7 +74,7 @@ from peercron.core.commands import COMMANDS, Command, Proposal
 from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import level_of, objection
 from peercron.core.limits import RESULTS_PER_SESSION_MAX
-from peercron.core.queries.attempts.unknown_attempts import NOT_YET
+from peercron.core.queries.attempts.uncertain_attempts import NOT_YET
 from peercron.core.reasons import stored
 from peercron.core.row_copies import replace
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core import rules
-from peercron.core.apply.coordination.shared_state_history import forget_changes
+from peercron.core.apply.coordination.shared_state import forget_changes
 from peercron.core.apply.flows.unrepaired import adopt_flows
 from peercron.core.apply.pools.pool_queues import rank_waiting_runs
 from peercron.core.apply.slots.earlier_repairs import adopt_repairs

@@ -21,7 +21,6 @@ from peercron.core.commands import (  # noqa: F401
     leases,
     locks,
     members,
-    merged_histories,
     message_queues,
     namespaces,
     pools,

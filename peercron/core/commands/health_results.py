@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.commands.declaration import Command, command
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 
 
 @command("health", since=2)

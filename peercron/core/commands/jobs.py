@@ -76,7 +76,7 @@ class ApplyJobs(Command):
     #: Pairs of (former key, key in `definitions`). A job that has the former key is moved, as by MoveJob.
     moves: tuple[tuple[str, str], ...] = since(5, default=())
     #: True: the jobs are from files, and not from an import. `queries.jobs.owners` and
-    #: `queries.jobs.file_pauses` then apply.
+    #: `queries.jobs.statuses` then apply.
     is_file: bool = since(6, default=False)
     #: True: the files may replace the jobs and resources of other owners.
     take_over: bool = since(6, default=False)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.commands.declaration import NAME, Command, command
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.stored_format import since
 
 

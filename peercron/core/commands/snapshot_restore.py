@@ -1,8 +1,9 @@
-"""Commands that restore a snapshot into the cluster."""
+"""Commands that restore a snapshot into the cluster, and that tell it what the restore has lost."""
 
 from __future__ import annotations
 
 from peercron.core.commands.declaration import Command, command
+from peercron.core.model.repairs import Success
 from peercron.core.stored_format import since
 
 
@@ -80,3 +81,20 @@ class AbandonRestore(Command):
     restore_id: str
     #: Refuse (stale_plan) if the restore has made progress after this instant. None: do not check.
     if_touched_ms: int | None = None
+
+
+# Commands that tell the state what a history knows of another cluster, or of the time that a restore has lost.
+
+
+@command("raise_generation", since=6)
+class RaiseGeneration(Command):
+    """Go on in a generation after that of a cluster from which a member has returned."""
+
+    above: int
+
+
+@command("record_successes", since=6)
+class RecordSuccesses(Command):
+    """Remember successes that the ledger lacks, so that no repair repeats them."""
+
+    successes: tuple[Success, ...]

@@ -247,12 +247,12 @@ class Job:
     signature_defaults: tuple[tuple[str, str], ...] = since(6, default=())
     #: The other parameters of that signature.
     signature_names: tuple[str, ...] = since(6, default=())
-    #: The parameters of its function, as its import has declared them; see `queries.flows.taken_params`.
+    #: The parameters of its function, as its import has declared them; see `queries.flows.signature_defaults`.
     parameters: tuple[str, ...] = since(7, default=())
     #: Other owners whose files may have had the job. If one of them applies files without the job, `apply` shows a
     #: note.
     linked_owners: tuple[str, ...] = since(7, default=())
-    #: Former owners whose files were since applied without the job; see `queries.jobs.former_owners`.
+    #: Former owners whose files were since applied without the job; see `queries.jobs.owners`.
     released_by: tuple[str, ...] = since(7, default=())
     #: Counts as `concurrency.per_node` for its parts. The import of an application has declared it. 0: none.
     default_per_node: int = since(7, default=0)

@@ -6,7 +6,7 @@ from typing import Final
 
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.namespaces import Namespace
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.task_kinds import Reference
 from peercron.core.stored_format import since, tagged
 from peercron.core.struct_rows import as_struct

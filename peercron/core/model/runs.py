@@ -73,7 +73,7 @@ class Attempt:
     #: Processor time of all processes of the attempt, and the peak memory of the largest process. 0: unknown.
     cpu_ms: int = since(3, default=0)
     peak_bytes: int = since(3, default=0)
-    #: How long the attempt outlives its session; see `queries.attempts.disconnected_attempts`. It never falls.
+    #: How long the attempt outlives its session; see `queries.attempts.uncertain_attempts`. It never falls.
     lost_after_ms: int = since(4, default=0)
     #: The session of the scheduler that has claimed the run. `member` then names its process. 0: none has.
     scheduler: int = since(4, default=0)

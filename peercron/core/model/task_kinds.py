@@ -2,11 +2,55 @@
 
 from __future__ import annotations
 
+import re
 from enum import StrEnum
+from typing import Final
 
-from peercron.core.model.containers import Container
+from peercron.core.row_copies import replace
 from peercron.core.stored_format import since, tagged, values_since
 from peercron.first_use import dataclass
+
+# The container in which a job runs.
+
+
+class Pull(StrEnum):
+    """When the node pulls the image."""
+
+    MISSING = "missing"
+    ALWAYS = "always"
+    NEVER = "never"
+
+
+class Engine(StrEnum):
+    #: podman if the node has it, otherwise docker.
+    ANY = "any"
+    PODMAN = "podman"
+    DOCKER = "docker"
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """Each field means what it means for `docker run`. An empty one leaves the choice to the image or the engine."""
+
+    image: str
+    command: tuple[str, ...] = ()
+    entrypoint: str = ""
+    #: Each as "SOURCE:TARGET" or "SOURCE:TARGET:OPTIONS".
+    mounts: tuple[str, ...] = ()
+    network: str = ""
+    user: str = ""
+    workdir: str = ""
+    #: True: process 1 is the engine's init, which passes signals on to the command.
+    init: bool = False
+    pull: Pull = Pull.MISSING
+    engine: Engine = Engine.ANY
+
+    @property
+    def texts(self) -> tuple[str, ...]:
+        return (self.image, *self.command, self.entrypoint, *self.mounts, self.network, self.user, self.workdir)
+
+
+# Tasks: a job runs a command, an HTTP call, a TCP exchange, or a Python class.
 
 
 @values_since(secret=6)
@@ -160,3 +204,57 @@ class ApplicationTask:
 
 
 Task = CommandTask | HttpTask | ClassTask | TcpTask | ApplicationTask
+
+
+# The file name under which the script of a job runs.
+
+#: The longest name that the file systems of Linux take.
+SCRIPT_NAME_BYTES_MAX: Final = 255
+
+
+def is_valid_script_name(name: str) -> bool:
+    """Return whether the name is that of a file, without a folder or a control character."""
+    is_plain = re.search(r"[/\x00-\x1f\x7f-\x9f\ud800-\udfff]", name) is None
+    return is_plain and name not in ("", ".", "..") and len(name.encode()) <= SCRIPT_NAME_BYTES_MAX
+
+
+def name_of_copy(script_name: str, job_key: str) -> str:
+    """Return the name of a script's copy: its own, or else that of its job."""
+    if is_valid_script_name(script_name):
+        return script_name
+    name = job_key.rpartition("/")[2].encode()[:SCRIPT_NAME_BYTES_MAX].decode(errors="ignore")
+    # With these endings, Node.js and Python would not read the file as source code.
+    return re.sub(r"\.(json|node|pyc)$", r"_\1", name) if is_valid_script_name(name) else "script"
+
+
+def without_script_name(task: Task) -> Task:
+    """Return the task as release 0.5.0 can read it."""
+    return replace(task, script_name="") if isinstance(task, CommandTask) and task.script_name else task
+
+
+# The reach of the access token that the runs of a task get.
+
+
+def is_isolated(task: Task) -> bool:
+    """Return whether the token goes to somebody who lacks the node's rights: a user, a container or a called service.
+
+    Any `user` counts, even the node's own, so that a job has the same rights on each host.
+
+    >>> is_isolated(CommandTask(shell="id")), is_isolated(CommandTask(shell="id", user="nobody"))
+    (False, True)
+    """
+    if isinstance(task, CommandTask):
+        return bool(task.user) or task.container is not None
+    return isinstance(task, HttpTask)
+
+
+def has_shared_data(task: Task) -> bool:
+    """Return whether the token covers keys, locks, queues and events."""
+    return not is_isolated(task) or (isinstance(task, CommandTask) and task.shares_data)
+
+
+def without_token_fields(task: Task) -> Task:
+    """Return the task for a worker. Only members read these fields, and an older worker may not know them."""
+    if isinstance(task, HttpTask) and (task.shares_token or not task.sends_token):
+        return replace(task, sends_token=True, shares_token=False)
+    return replace(task, shares_data=False) if isinstance(task, CommandTask) and task.shares_data else task

@@ -9,10 +9,8 @@ from peercron.core.feature_level import LEVEL, level_of
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member, Role
 from peercron.core.model.policies import Concurrency, Losers, Mode
-from peercron.core.model.run_tokens import without_token_fields
-from peercron.core.model.script_names import without_script_name
 from peercron.core.model.secrets import is_stored
-from peercron.core.model.task_kinds import ClassTask
+from peercron.core.model.task_kinds import ClassTask, without_script_name, without_token_fields
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.model.workers import Worker
 from peercron.core.queries.nodes.health_checks import health_problem, is_probed_by_members

@@ -14,11 +14,10 @@ from collections.abc import Sequence
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LACKING_KEPT
-from peercron.core.model.containers import Engine
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.runs import AttemptState, Run
-from peercron.core.model.task_kinds import ClassTask, CommandTask
+from peercron.core.model.task_kinds import ClassTask, CommandTask, Engine
 from peercron.core.placement.edited_jobs import definition_for_placement
 from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.nodes.member_names_and_sessions import find_node

@@ -29,8 +29,8 @@ from peercron.core.placement.edited_jobs import lost_checks
 from peercron.core.placement.eligibility import exclusion
 from peercron.core.placement.failure_budget import is_over_budget, outcome_by_budget
 from peercron.core.placement.modes.parallel import is_missed, shard_name, substitute, success_without
-from peercron.core.queries.attempts.disconnected_attempts import is_disconnected
 from peercron.core.queries.attempts.retries import node_awaited_until_ms
+from peercron.core.queries.attempts.uncertain_attempts import is_disconnected
 from peercron.core.queries.nodes.health_checks import health_problem
 from peercron.core.queries.nodes.member_names_and_sessions import find_node, name_to_store
 from peercron.core.reasons import coded

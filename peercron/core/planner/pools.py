@@ -10,8 +10,7 @@ from itertools import islice
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.pools.capacity import pool_room, pool_use
-from peercron.core.queries.pools.queues import pool_queue
-from peercron.core.queries.pools.rates import rate_room_ms
+from peercron.core.queries.pools.queues import pool_queue, rate_room_ms
 from peercron.core.timer_queue import TimerQueue
 
 

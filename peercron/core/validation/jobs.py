@@ -9,6 +9,8 @@ data of the machine, and members with different data would get different results
 
 from __future__ import annotations
 
+from collections.abc import Container, Iterable, Iterator
+
 from peercron.core import rules
 from peercron.core.expressions.node_filter import filter_problem
 from peercron.core.limits import (
@@ -64,8 +66,7 @@ from peercron.core.validation.application_jobs import flaw_of_application_job
 from peercron.core.validation.for_each import flaw_of_for_each
 from peercron.core.validation.health_checks import flaw_of_checks
 from peercron.core.validation.params import flaw_of_declarations
-from peercron.core.validation.references import flaw_of_reference
-from peercron.core.validation.task_kinds import flaw_of_task
+from peercron.core.validation.task_kinds import flaw_of_reference, flaw_of_task
 from peercron.core.validation.unscheduled_triggers import flaw_of_event_trigger
 
 #: Overlap policies that a node can apply without the cluster.
@@ -408,3 +409,19 @@ def _flaw_of_nodes(definition: Definition) -> str:
     if definition.lock and definition.sync:
         return coded("lock_with_sync")
     return ""
+
+
+# Checks the former names (`moved_from`) in a file of jobs against each other. No state is needed for that.
+
+
+def flaws_of_moves(keys: Container[str], moves: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+    """Yield the key of each job whose `moved_from` is invalid, with the reason. `keys` are the jobs of the file.
+
+    A former name must be free, as in Terraform. Otherwise each `apply` would move a job again, as in a swap.
+    """
+    successors: dict[str, str] = {}
+    for old, new in moves:
+        if old in keys:
+            yield new, coded("moved_from_in_use", old)
+        elif successors.setdefault(old, new) != new:
+            yield new, coded("moved_from_twice", successors[old], old)

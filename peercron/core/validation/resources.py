@@ -14,7 +14,7 @@ from peercron.core.limits import (
     RATE_PERIOD_MS_MAX,
 )
 from peercron.core.model.namespaces import Namespace
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.model.secrets import is_stored
 from peercron.core.names import is_valid_name
@@ -23,7 +23,7 @@ from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_rule
 from peercron.core.schedule.quiet_hours import minute_of_day, quiet_minutes
 from peercron.core.validation.namespaces import flaw_of_namespace
-from peercron.core.validation.references import flaw_of_reference
+from peercron.core.validation.task_kinds import flaw_of_reference
 
 
 def flaw_of_resource(resource: Resource, level: int = rules.NEWEST) -> str:

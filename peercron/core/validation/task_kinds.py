@@ -17,22 +17,24 @@ from peercron.core.limits import (
     TARGET_LENGTH_MAX,
     URL_LENGTH_MAX,
 )
-from peercron.core.model.containers import Container
-from peercron.core.model.script_names import SCRIPT_NAME_BYTES_MAX, is_valid_script_name
 from peercron.core.model.task_kinds import (
+    SCRIPT_NAME_BYTES_MAX,
     ApplicationTask,
     Background,
     ClassTask,
     CommandTask,
+    Container,
     EnvEntry,
     HttpTask,
+    Reference,
+    SecretSource,
     Task,
     TcpTask,
+    is_valid_script_name,
 )
 from peercron.core.portable_text import is_printable, is_too_deep
 from peercron.core.reasons import coded
 from peercron.core.validation.application_jobs import flaw_of_application_task
-from peercron.core.validation.references import flaw_of_reference
 from peercron.first_use import lazy_pattern
 
 _DOTTED = r"[A-Za-z_][A-Za-z0-9_]*(?:\.[A-Za-z_][A-Za-z0-9_]*)*"
@@ -186,3 +188,15 @@ def flaw_of_container(container: Container) -> str:
     if container.workdir and not container.workdir.startswith("/"):
         return coded("invalid_container_workdir", container.workdir[:NAME_LENGTH_MAX])
     return ""
+
+
+# Validation of references to secrets.
+
+
+def flaw_of_reference(key: str, reference: Reference | None, level: int) -> str:
+    """Return the problem with the reference as a reason code, or an empty text. `key` is its key in jobs.toml."""
+    if reference is None:
+        return ""
+    texts = (reference.value, reference.prefix, "".join(f"{name} " for name in reference.masked_names))
+    is_valid = all(len(text) <= URL_LENGTH_MAX and is_printable(text, level) for text in texts) and reference.value
+    return "" if is_valid and reference.source is not SecretSource.LITERAL else coded("invalid_reference", key)

@@ -27,9 +27,8 @@ from peercron.core.apply.restores.lost_time import go_on_after_damage
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember
-from peercron.core.commands.merged_histories import RaiseGeneration
 from peercron.core.commands.runs import AttemptFinished
-from peercron.core.commands.snapshot_restore import AdoptSnapshot
+from peercron.core.commands.snapshot_restore import AdoptSnapshot, RaiseGeneration
 from peercron.core.commands.tokens import RevokeToken
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, Role, Seat

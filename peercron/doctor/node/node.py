@@ -13,10 +13,8 @@ from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.doctor.cluster.namespaces import of_workers_beside_member
-from peercron.doctor.node.backups import backup_findings
 from peercron.doctor.node.bytecode import bytecode_findings
-from peercron.doctor.node.clock import clock_findings
-from peercron.doctor.node.disk import disk_findings
+from peercron.doctor.node.host import backup_findings, clock_findings, disk_findings
 from peercron.doctor.node.logged_warnings import RECENT_MS, logged_findings, still_open
 from peercron.node.history.damage import aside_path
 from peercron.node.injected_dependencies import HISTORY

@@ -1,7 +1,12 @@
-"""Finding on the stored secrets that would be lost if this node dropped its second secret now."""
+"""Findings on the secrets of jobs and channels that this node lacks, or would lose."""
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from peercron.alerts.senders import missing_secret
 from peercron.core.queries.secrets import all_ciphertexts
 from peercron.formats.wire.secret_keys import CLUSTER_SECRET_BYTES_MIN, can_encrypt, has_scrypt
 from peercron.node.assignments.secrets import derive_keys
@@ -28,3 +33,23 @@ async def secret_findings(node: NodePort) -> list[Finding]:
         )
     )
     return [warning("secrets_not_reencrypted", f"node {node.name}", what, advice)]
+
+
+# Findings on channels whose secret this node lacks. Other members send for it, so nothing else shows that.
+
+#: Time for reading all files. One may be on a share that hangs.
+READ_S: Final = 1.0
+
+
+async def channel_findings(node: NodePort) -> list[Finding]:
+    """Return one finding if this node cannot read the secrets of some channels."""
+    lacks = []
+    with suppress(TimeoutError):
+        async with asyncio.timeout(READ_S):
+            for name, channel in tuple(node.state.channels.items()):
+                if why := await missing_secret(channel):
+                    lacks.append(f"channel {name} ({why})")
+    if not lacks:
+        return []
+    what, advice = f"cannot send to {', '.join(lacks)}", "copy the secret from another member, readable for the node"
+    return [warning("channel_secret_missing", f"node {node.name}", what, advice)]

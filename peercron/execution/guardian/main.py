@@ -19,7 +19,7 @@ from peercron.execution.guardian import protocol as guardian_protocol
 from peercron.execution.guardian.guardian import Guardian
 from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd.guardian_context import GuardianContext
-from peercron.execution.shepherd.script_folders import settle_left_folders
+from peercron.execution.shepherd.scripts import settle_left_folders
 from peercron.execution.shepherd.spawn import prepare_spawns
 from peercron.system import linux
 from peercron.system.host.job_users import socket_of_service

@@ -94,7 +94,7 @@ class Launch(TypedDict):
     lost_after_s: NotRequired[float]
     #: What the next node must know to adopt the attempt. It also names a container. Missing: not an attempt.
     attempt: NotRequired[dict[str, Any]]
-    #: The fields of `core.model.containers.Container`, and its limits `memory` and `processes`. Missing: none.
+    #: The fields of `core.model.task_kinds.Container`, and its limits `memory` and `processes`. Missing: none.
     container: NotRequired[dict[str, Any]]
     #: The names in `env` whose values may appear in the output.
     unmasked: NotRequired[list[str]]

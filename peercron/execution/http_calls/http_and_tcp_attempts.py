@@ -29,7 +29,7 @@ from peercron.execution.constants import (
     SAVE_OUTPUT_S_MAX,
     WAIT_S_MAX,
 )
-from peercron.execution.http_calls.http_bodies import KeptBody
+from peercron.execution.http_calls.http_expectations import KeptBody
 from peercron.execution.http_calls.tcp_exchange import exchange
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.execution.outputs.output import Output, text_tail

@@ -1,4 +1,4 @@
-"""Checks whether the body of an HTTP response has the text and the JSON values that a task expects."""
+"""Keeps the ends of the body of an HTTP response, and checks whether it has what a task expects."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from contextlib import suppress
 from typing import Any, Final
 
 from peercron.core.model.task_kinds import HttpTask
-from peercron.execution.constants import HTTP_JSON_BYTES_MAX
-from peercron.system.redaction.masking import NO_MASK, Mask
+from peercron.execution.constants import HTTP_BODY_BYTES_MAX, HTTP_BODY_END_BYTES_MAX, HTTP_JSON_BYTES_MAX
+from peercron.system.redaction.masking import NO_MASK, PIECE_BYTES_MAX, Mask
 
 #: Python's codecs that are no charsets of the web. Their decoders take minutes, or hold back any number of bytes.
 _IGNORED_CHARSETS: Final = ("punycode", "utf-7", "unicode-escape", "raw-unicode-escape")
@@ -103,3 +103,33 @@ def _are_equal(expected: Any, found: Any) -> bool:
     if isinstance(expected, list) and isinstance(found, list):
         return len(expected) == len(found) and all(map(_are_equal, expected, found))
     return isinstance(expected, bool) == isinstance(found, bool) and bool(expected == found)
+
+
+# Keeps the beginning and the end of the body of a response.
+
+
+class KeptBody:
+    """The first HTTP_BODY_BYTES_MAX bytes of a body, and at least its last HTTP_BODY_END_BYTES_MAX."""
+
+    def __init__(self) -> None:
+        self.data = bytearray()
+        self._dropped = 0
+
+    def add(self, chunk: bytes) -> None:
+        self.data += chunk
+        if (excess := len(self.data) - HTTP_BODY_BYTES_MAX - HTTP_BODY_END_BYTES_MAX) > 0:
+            del self.data[HTTP_BODY_BYTES_MAX : HTTP_BODY_BYTES_MAX + excess]
+            self._dropped += excess
+
+    def output(self, mask: Mask) -> bytes:
+        """Return the masked bytes, with a line in the place of those that were dropped."""
+        data = bytes(self.data)
+        if not self._dropped:
+            return mask.data(data)
+        start, end = mask.data(data[:HTTP_BODY_BYTES_MAX]), mask.data(data[HTTP_BODY_BYTES_MAX:])
+        if mask:  # a secret may cross either edge of the gap, and the mask does not recognize its parts
+            start, end = start[: mask.open_end(start)], end[PIECE_BYTES_MAX:]
+        size = len(data) + self._dropped
+        return (
+            start + f"\n... the middle of the response was read, but not kept: {size} bytes in all ...\n".encode() + end
+        )

@@ -30,8 +30,7 @@ from yarl import URL
 
 from peercron.core.model.task_kinds import HttpTask
 from peercron.execution.constants import CONNECT_S_MAX, HTTP_BODY_BYTES_MAX, HTTP_HEADER_BYTES_MAX, HTTP_HEADERS_MAX
-from peercron.execution.http_calls.http_bodies import KeptBody
-from peercron.execution.http_calls.http_expectations import BodyCheck
+from peercron.execution.http_calls.http_expectations import BodyCheck, KeptBody
 from peercron.execution.http_calls.http_redirects import BROKEN_REDIRECT, REDIRECTS, RedirectChain
 from peercron.execution.http_calls.tcp_keepalive import keep_alive
 from peercron.system.net.forward_proxy import ForwardProxy

@@ -18,8 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
-from peercron.execution.job_classes.process_exit import exit_if_forked
-from peercron.execution.job_classes.term_signal import TermSignal
+from peercron.execution.job_classes.process_exit import TermSignal, exit_if_forked
 from peercron.execution.job_classes.thread_locals import own_thread_locals
 from peercron.jobs.cancellation_checks import ContextUse, context_use, looking_code
 from peercron.jobs.context import RunContext

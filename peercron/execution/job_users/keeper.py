@@ -18,13 +18,13 @@ from peercron.execution.flow_result_files import StepResult
 from peercron.execution.guardian.protocol import Launch, encode
 from peercron.execution.job_users.protocol import Descriptors, Report
 from peercron.execution.lease import now
-from peercron.execution.shepherd.authority_file import write_authorities
+from peercron.execution.shepherd.attempt_files import write_authorities
 from peercron.execution.shepherd.command_end import CommandEnd
 from peercron.execution.shepherd.command_start import ChildPipes, as_child, execute, exit_failure, explain_exit
 from peercron.execution.shepherd.late_writers import LateWriters
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.resource_usage import Usage
-from peercron.execution.shepherd.script_file import script_variables, write_ruby_preamble, write_script
+from peercron.execution.shepherd.scripts import script_variables, write_ruby_preamble, write_script
 from peercron.execution.termination import Termination
 from peercron.system import linux
 

@@ -25,8 +25,7 @@ from peercron.execution.outputs.segments import (
     without_checksum,
 )
 from peercron.execution.outputs.short_form import end_of, read_any_piece
-from peercron.formats.outputs.losses import Incomplete, unknown_end
-from peercron.formats.outputs.pieces import TIME_RECORD, Piece
+from peercron.formats.outputs.pieces import TIME_RECORD, Incomplete, Piece, unknown_end
 from peercron.formats.outputs.short_form import shortened
 
 #: The bits of a record that carry a value. So a size counts modulo 1 TiB.

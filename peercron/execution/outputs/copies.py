@@ -20,9 +20,8 @@ from peercron.execution.outputs.retention import prune
 from peercron.execution.outputs.syncer import sync_files
 from peercron.execution.process_attempts import file_stem
 from peercron.first_use import lazy_pattern
-from peercron.formats.outputs.losses import Incomplete, Loss, unknown_end
 from peercron.formats.outputs.packing import PIECES_MAX, has_known_end, pack, unpack
-from peercron.formats.outputs.pieces import Piece
+from peercron.formats.outputs.pieces import Incomplete, Loss, Piece, unknown_end
 from peercron.system.host.atomic_files import atomic_file, make_folders, sync_folder
 from peercron.system.host.file_status import is_file
 

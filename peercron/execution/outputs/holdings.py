@@ -14,8 +14,8 @@ from peercron.execution.outputs.copies import NAME, SUFFIX, Extent, check_copy, 
 from peercron.execution.outputs.output import ends_at
 from peercron.execution.outputs.pieces import segments_of
 from peercron.execution.outputs.segments import segment_path
-from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.packing import pack
+from peercron.formats.outputs.pieces import Incomplete, Loss
 
 
 class Packed(NamedTuple):

@@ -8,8 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from peercron.execution.outputs.segments import TIMES_SUFFIX, segment_path
-from peercron.execution.outputs.writer_status import written_segments
+from peercron.execution.outputs.segments import TIMES_SUFFIX, segment_path, written_segments
 
 UNWRITTEN: Final = "the host could not write the output"
 _DELETED: Final = "a file of the live output was deleted or emptied"

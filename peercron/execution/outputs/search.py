@@ -12,8 +12,7 @@ from urllib.parse import unquote
 from peercron.execution.outputs.copies import SUFFIX, read_checked
 from peercron.execution.outputs.line_blocks import Block, LineBlocks, folded
 from peercron.execution.outputs.segments import REST_IS_LOST, parse_name
-from peercron.formats.outputs.losses import Incomplete, Loss
-from peercron.formats.outputs.pieces import Piece
+from peercron.formats.outputs.pieces import Incomplete, Loss, Piece
 
 #: Maximum length of a line in the results. A longer line is cut down to the part around the match.
 LINE_CHARS_MAX = 500

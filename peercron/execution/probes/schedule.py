@@ -7,8 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from typing import Protocol
 
-from peercron.core.model.health_checks import Check, CommandProbe, Probe
-from peercron.core.model.health_results import CheckProgress, after_result
+from peercron.core.model.health_checks import Check, CheckProgress, CommandProbe, Probe, after_result
 from peercron.core.model.watched_files import FileIdentity
 from peercron.execution.probes.file_identity import after_removal
 from peercron.execution.probes.limits import PROBES_AT_ONCE_MAX

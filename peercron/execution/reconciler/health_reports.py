@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, Protocol
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.limits import HEALTH_DETAIL_LENGTH_MAX, HEALTH_REPORTS_MAX
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.task_kinds import Task
 from peercron.errors import ProposalError
 from peercron.execution.probes.schedule import ProberProtocol, ProbeSchedule, Target

@@ -11,7 +11,7 @@ from urllib.parse import unquote
 from yarl import URL
 
 from peercron.core.model.task_kinds import HttpTask, Reference
-from peercron.execution.http_calls.http_urls import url_as_written
+from peercron.execution.http_calls.http_redirects import url_as_written
 from peercron.system.host.references import NONE_STORED, Unresolved, resolve_reference
 from peercron.system.redaction.masking import Mask
 

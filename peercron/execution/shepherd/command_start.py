@@ -23,7 +23,7 @@ from peercron.execution.job_users.stand_in import KeeperLink
 from peercron.execution.shepherd.environment import base_environment, inherited_variables, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.launch_errors import NOT_FOUND, NOT_STARTED, LaunchError
-from peercron.execution.shepherd.script_file import program_for_script_in_memory, script_variables
+from peercron.execution.shepherd.scripts import program_for_script_in_memory, script_variables
 from peercron.execution.shepherd.users import find_user, switch_user
 from peercron.system import linux
 from peercron.system.host.exec_errors import explain_exec_error, explain_shell_failure

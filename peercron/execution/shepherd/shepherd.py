@@ -31,16 +31,14 @@ from peercron.execution.guardian.protocol import Launch, decode
 from peercron.execution.job_users.protocol import Report
 from peercron.execution.job_users.stand_in import KeeperLink, user_for_keeper
 from peercron.execution.lease import attempt_deadlines, now
-from peercron.execution.shepherd.attempt_file import AttemptFile
-from peercron.execution.shepherd.authority_file import read_authorities, write_authorities
+from peercron.execution.shepherd.attempt_files import AttemptFile, read_authorities, write_authorities
 from peercron.execution.shepherd.command_process import CommandProcess
 from peercron.execution.shepherd.environment import resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.process_tree import ProcessTree, stay_with_background
 from peercron.execution.shepherd.resource_usage import cpu_ms_of
-from peercron.execution.shepherd.script_file import write_ruby_preamble, write_script
-from peercron.execution.shepherd.script_folders import ScriptFolder
+from peercron.execution.shepherd.scripts import ScriptFolder, write_ruby_preamble, write_script
 from peercron.execution.shepherd.served_attempt import ServedAttempt
 from peercron.execution.shepherd.spawn import can_spawn
 

@@ -5,7 +5,7 @@ from typing import Annotated, Final, NotRequired, TypedDict
 from msgspec import Meta
 
 from peercron.core.limits import CALENDAR_RULES_MAX, POOL_SIZE_MAX
-from peercron.core.model.rates import parse_rate
+from peercron.core.model.pools import parse_rate
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.calendars import WEEKDAYS
 from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX
 from peercron.core.model.jobs import Definition
-from peercron.core.model.rates import format_rate
+from peercron.core.model.pools import format_rate
 from peercron.core.names import short_name
 from peercron.formats.jobspec.parse import JobSpec
 

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from peercron.core.model.rates import RATE_FORM
+from peercron.core.model.pools import RATE_FORM
 from peercron.errors import Problem
 from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.inner_tables import (

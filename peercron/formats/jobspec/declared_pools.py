@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from peercron.core.model.rates import format_rate
+from peercron.core.model.pools import format_rate
 from peercron.core.model.resources import DeclaredPool
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.parse import read_document

@@ -2,16 +2,27 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Iterator
+from typing import Final
 
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Mode, Overlap
-from peercron.core.model.script_names import name_of_copy
-from peercron.core.model.task_kinds import ApplicationTask, Background, CommandTask
+from peercron.core.model.task_kinds import (
+    ApplicationTask,
+    Background,
+    CommandTask,
+    HttpTask,
+    SecretSource,
+    Task,
+    TcpTask,
+    name_of_copy,
+)
 from peercron.core.model.triggers import EventTrigger, HookTrigger, QueueTrigger
-from peercron.formats.jobspec.http_notes import notes_on_http
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.schedules.in_words import likely_mistake
-from peercron.formats.jobspec.secret_notes import notes_on_secrets
+from peercron.system.redaction.credentials import without_passwords
 from peercron.system.shell.background import note_on_detached_work
 from peercron.system.shell.escaped_percent import note_on_escaped_percent
 from peercron.system.shell.own_process import note_on_own_process
@@ -122,3 +133,71 @@ def _notes_on_flows(definition: Definition) -> Iterator[str]:
 def _notes_on_exit_codes(definition: Definition) -> Iterator[str]:
     if definition.exit_codes.retry and not (definition.retry.max or definition.queue):
         yield "exit_codes: the job has no `retry`, so the codes in exit_codes.retry are not retried either"
+
+
+# Notes on an HTTP job whose server may not understand its body.
+
+_FORM = lazy_pattern(rb"[\w.%+\[\]-]+=[^\r\n]*\s*")
+
+
+def notes_on_http(task: Task) -> Iterator[str]:
+    """Yield a note if a form or JSON has no Content-Type. Most servers then ignore the body, and answer with 200."""
+    if not isinstance(task, HttpTask):
+        return
+    names = (*(name for name, _ in task.headers), *(header.name for header in task.header_references))
+    if "content-type" in map(str.lower, names):
+        return
+    if _FORM.fullmatch(task.body):
+        looks, media_type = "a form", "application/x-www-form-urlencoded"
+    elif _is_json(task.body):
+        looks, media_type = "JSON", "application/json"
+    else:
+        return
+    header = f'Content-Type = "{media_type}"'
+    advice = f"in `http.headers`, add {header}" if names else f"in `http`, add headers = {{{header}}}"
+    why = f"it looks like {looks}, but goes as application/octet-stream, which the server may ignore"
+    yield f"http.body: {why}; {advice}"
+
+
+def _is_json(body: bytes) -> bool:
+    try:
+        return isinstance(json.loads(body), dict | list)
+    except (ValueError, RecursionError):
+        return False
+
+
+# Notes on secrets that a job names in a way that is not replaced.
+
+#: A note quotes at most this much of the text before a placeholder.
+PREFIX_CHARS_MAX: Final = 200
+#: ${TOKEN}, $TOKEN, ${{ secrets.TOKEN }} and {{ token }}. OData's `$filter` and a hash like `$2b$…` do not match.
+_PLACEHOLDER = lazy_pattern(
+    r"\$\{[A-Za-z_]\w{0,60}(?::?-[^}]{0,60})?\}|\$?\{\{ *[\w.]{1,60} *\}\}|(?<!\w)\$[A-Z][A-Z0-9_]{2,60}\b"
+)
+
+
+def notes_on_secrets(task: Task) -> Iterator[str]:
+    """Yield a note for each text that looks as if it were replaced by a secret."""
+    if isinstance(task, HttpTask):
+        yield from _notes_on_http(task)
+    elif not isinstance(task, TcpTask | ApplicationTask):
+        for entry in task.env:
+            if entry.source is SecretSource.LITERAL and (found := _PLACEHOLDER.fullmatch(entry.value)):
+                yield f'env.{entry.name}: {found[0]} is passed as it stands; a reference is like {{env = "NAME"}}'
+
+
+def _notes_on_http(task: HttpTask) -> Iterator[str]:
+    for key, text in (("url", task.url), *((f"headers.{name}", value) for name, value in task.headers)):
+        if found := _PLACEHOLDER.search(text):
+            yield f"http.{key}: {found[0]} is sent as it stands; to read a secret on the node, {_reference_for(found)}"
+    if found := _PLACEHOLDER.search(task.body.decode(errors="replace")):
+        yield f"http: {found[0]} in the body is sent as it stands; only `url` and `headers` can have references"
+
+
+def _reference_for(placeholder: re.Match[str]) -> str:
+    """Return the advice for a text with a placeholder. A reference can have text before its secret, but not after."""
+    text, prefix = placeholder.string, placeholder.string[: placeholder.start()]
+    if placeholder.end() < len(text) or len(prefix) > PREFIX_CHARS_MAX or without_passwords(text) != text:
+        return 'write {env = "NAME"}, and put the whole text into that variable'
+    more = f", prefix = {json.dumps(prefix, ensure_ascii=False)}" if prefix else ""
+    return f'write {{env = "NAME"{more}}}'

@@ -9,7 +9,6 @@ from typing import Annotated
 import msgspec
 
 from peercron.core import limits
-from peercron.core.model.containers import Engine, Pull
 from peercron.core.model.health_checks import CHECK_FALL, CHECK_RISE
 from peercron.core.model.policies import (
     Backoff,
@@ -18,6 +17,7 @@ from peercron.core.model.policies import (
     Overlap,
     RetryOn,
 )
+from peercron.core.model.task_kinds import Engine, Pull
 from peercron.core.model.triggers import DstGap, DstOverlap
 from peercron.formats.jobspec.keys import Key
 

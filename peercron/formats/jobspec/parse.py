@@ -15,8 +15,7 @@ from peercron.core.model.resources import Resource
 from peercron.core.names import is_valid_job_name, is_valid_name
 from peercron.core.reasons import split_flaw
 from peercron.core.validation.application_jobs import FIELDS_OF_APPLICATION_JOBS
-from peercron.core.validation.job_moves import flaws_of_moves
-from peercron.core.validation.jobs import flaw
+from peercron.core.validation.jobs import flaw, flaws_of_moves
 from peercron.core.validation.params import flaw_of_defaults
 from peercron.errors import ConfigError, Problem
 from peercron.first_use import dataclass, lazy_pattern

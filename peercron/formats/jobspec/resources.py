@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 from peercron.core import limits
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.namespaces import GroupScopes, Namespace
-from peercron.core.model.rates import NO_RATE, Rate, format_rate, parse_rate
+from peercron.core.model.pools import NO_RATE, Rate, format_rate, parse_rate
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.model.tokens import NAMESPACE_SCOPES, Scope
 from peercron.core.reasons import split_flaw

@@ -57,7 +57,7 @@ def read_script(path: str) -> str:
 
 def script_name_of(path: str) -> str | None:
     """Return the name under which the script in this file runs. None: it has no name, as in a pipe."""
-    from peercron.core.model.script_names import is_valid_script_name
+    from peercron.core.model.task_kinds import is_valid_script_name
 
     name = os.path.basename(path)
     is_stream = path in ("-", "/dev/stdin") or path.startswith(("/dev/fd/", "/proc/"))

@@ -15,12 +15,12 @@ from urllib.parse import urlsplit
 import msgspec
 
 from peercron.core import limits
-from peercron.core.model.containers import Container
 from peercron.core.model.task_kinds import (
     ApplicationTask,
     Background,
     ClassTask,
     CommandTask,
+    Container,
     EnvEntry,
     HeaderReference,
     HttpTask,

@@ -17,8 +17,7 @@ import struct
 from typing import Final, NamedTuple
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
-from peercron.formats.outputs.losses import Loss
-from peercron.formats.outputs.pieces import TIMES_BYTES_MAX, Piece, check_piece
+from peercron.formats.outputs.pieces import TIMES_BYTES_MAX, Loss, Piece, check_piece
 
 MEDIA_TYPE: Final = "application/vnd.peercron.output"
 

@@ -9,7 +9,7 @@ after the read barrier, against the newest tokens.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 from weakref import WeakKeyDictionary
@@ -17,7 +17,8 @@ from weakref import WeakKeyDictionary
 from aiohttp import web
 
 from peercron.access.expiring_tokens import expires_soon
-from peercron.access.rights import ALL_RIGHTS, rights_from
+from peercron.access.rights import ALL_RIGHTS, Rights, rights_from
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.tokens import KnownTokens, Scope, Token
 from peercron.core.placement.shard_actions import holder_of
 from peercron.errors import NoLeader, OutcomeUnknown, Refused
@@ -33,7 +34,6 @@ from peercron.formats.api.credentials import (
 )
 from peercron.http_api.auth.caller_limits import CALLER_LIMITS, CallerLimits, check_route
 from peercron.http_api.auth.callers import Caller, check_not_removed, running_attempt
-from peercron.http_api.auth.group_rights import group_rights
 from peercron.http_api.auth.reverse_proxies import PROXY_USER, ProxyUser
 from peercron.http_api.auth.rights import CALLER, GET_A_TOKEN, REQUIRED_SCOPE, set_rights, visible_namespaces
 from peercron.http_api.auth.route_access import check_access
@@ -313,3 +313,51 @@ def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:
     check_not_removed(node, run_id)
     request[CALLER] = f"run {run_id}"
     return run_id
+
+
+# The rights that the groups of a signed-in person have, by the `allow` of the namespaces.
+
+#: The rights of at most this many combinations of groups are kept.
+RIGHTS_KEPT: Final = 256
+
+
+class GroupRights:
+    """An index of the namespaces by group, so that a request does not walk through all of them."""
+
+    def __init__(self) -> None:
+        self._namespaces: Mapping[str, Namespace] = {}
+        self._allowed: dict[str, list[tuple[tuple[Scope, ...], str]]] = {}
+        self._rights: dict[tuple[tuple[Scope, ...], frozenset[str]], Rights] = {}
+
+    def follow(self, namespaces: Mapping[str, Namespace]) -> None:
+        """Build the index again if the namespaces have changed. The state replaces their table at each change."""
+        if namespaces is self._namespaces:
+            return
+        self._namespaces, self._allowed, self._rights = namespaces, {}, {}
+        for row in namespaces.values():
+            for group, scopes in row.allow:
+                self._allowed.setdefault(group, []).append((scopes, row.name))
+
+    def named(self, groups: Iterable[str]) -> frozenset[str]:
+        """Return those of the groups that a namespace names."""
+        return frozenset(filter(self._allowed.__contains__, groups))
+
+    def rights(self, everywhere: tuple[Scope, ...], groups: Iterable[str]) -> Rights:
+        """Return the rights of a person with these scopes in the whole cluster, and these groups."""
+        named = self.named(groups)
+        if (rights := self._rights.get((everywhere, named))) is None:
+            if len(self._rights) >= RIGHTS_KEPT:
+                self._rights.clear()
+            pairs = {(scope, name) for group in named for scopes, name in self._allowed[group] for scope in scopes}
+            rights = self._rights[everywhere, named] = rights_from(everywhere, pairs)
+        return rights
+
+
+GROUP_RIGHTS: web.AppKey[GroupRights] = web.AppKey("group_rights", GroupRights)
+
+
+def group_rights(request: web.Request) -> GroupRights:
+    """Return the index of the namespaces that this node knows now."""
+    index = request.app[GROUP_RIGHTS]
+    index.follow(node_of(request).state.namespaces)
+    return index

@@ -3,7 +3,7 @@
 A worker may be stolen, so its runs get their own run and the data of their job's namespace, while runs on members can
 read everything. The runs in a team's namespace have the same limits on members. So has the worker token of an
 application, which can also define and claim the application's jobs. A run as another user or in a container, and the
-service that an HTTP job calls, get only their own run; see `model.run_tokens`.
+service that an HTTP job calls, get only their own run; see `core.model.task_kinds`.
 """
 
 from __future__ import annotations

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from peercron.access.rights import Rights, rights_from
-from peercron.core.model.run_tokens import has_shared_data, is_isolated
-from peercron.core.model.task_kinds import HttpTask
+from peercron.core.model.task_kinds import HttpTask, has_shared_data, is_isolated
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.struct_rows import as_struct

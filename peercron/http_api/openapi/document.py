@@ -18,10 +18,9 @@ from peercron.formats.api.endpoint import JSON, PATH_PARAMETER, Content, Endpoin
 from peercron.formats.api.parameters import PATH
 from peercron.http_api.auth.callers import RUN_RIGHTS
 from peercron.http_api.openapi import job_schemas
-from peercron.http_api.openapi.docstrings import field_descriptions, sentences
 from peercron.http_api.openapi.errors import STATUSES, ProblemDetails, refusals_of, response_of
 from peercron.http_api.openapi.job_schemas import complete_job_view, show_references_apart
-from peercron.http_api.openapi.operation import body_of, query_of, responses_of
+from peercron.http_api.openapi.operation import body_of, field_descriptions, query_of, responses_of, sentences
 from peercron.http_api.openapi.portable_schemas import portable, portable_component
 from peercron.http_api.openapi.request_headers import HEADERS, WRITE_HEADERS
 from peercron.http_api.parsing.request_parameters import Route

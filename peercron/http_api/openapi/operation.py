@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
+from peercron.first_use import lazy_pattern
 from peercron.formats.api.endpoint import Content, Endpoint, NoFields
 from peercron.formats.api.field_types import Query
 from peercron.formats.api.parameters import QUERY_NUMBER_MAX, ReadQuery
-from peercron.http_api.openapi.docstrings import field_descriptions
 
 Schema = dict[str, Any]
 
@@ -63,3 +63,24 @@ def _parameter(field: Schema, parts: dict[str, Schema]) -> Schema:
             return {"minimum": 0, "maximum": QUERY_NUMBER_MAX} | schema
         case _:
             return {key: value for key, value in schema.items() if value != ""}
+
+
+# Reads the descriptions of routes, objects and fields from docstrings.
+
+#: Matches the description of one field in a docstring, such as "ttl: lifetime".
+_FIELD: Final = lazy_pattern(r"(\w+): (.+)")
+#: The line break and the indentation between two lines that describe the same field.
+_CONTINUED: Final = lazy_pattern(r"\n +")
+
+
+def sentences(doc: str) -> tuple[str, str]:
+    """Return the first sentence of a docstring, and the rest."""
+    first, *rest = inspect.cleandoc(doc).split("\n\n")
+    head, _, tail = " ".join(first.split()).partition(". ")
+    return head.removesuffix("."), "\n\n".join(filter(None, [tail, *rest]))
+
+
+def field_descriptions(doc: str) -> dict[str, str]:
+    """Return field -> text, from the lines like "ttl: lifetime" after the first paragraph."""
+    lines = _CONTINUED.sub(" ", doc.partition("\n\n")[2]).splitlines()
+    return {found[1]: found[2] for line in lines if (found := _FIELD.fullmatch(line))}

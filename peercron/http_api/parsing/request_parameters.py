@@ -11,17 +11,20 @@ from typing import Any
 from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.names import DEFAULT_NAMESPACE, is_valid_name
 from peercron.core.struct_rows import as_struct
 from peercron.errors import ConfigError
 from peercron.formats.api.endpoint import Endpoint
+from peercron.formats.api.parameters import instant_ms
 from peercron.http_api.auth.auth import authorize_again
 from peercron.http_api.auth.rights import own_namespace
-from peercron.http_api.interfaces import node_of
+from peercron.http_api.interfaces import CLOCK, node_of
 from peercron.http_api.parsing.invalid_names import name_problem
 from peercron.http_api.requests.parameters import full_key
 from peercron.http_api.responses.errors import BadRequest
 from peercron.node.replication.commit import TIMEOUT_S
+from peercron.units import parse_duration_ms, parse_instant_ms
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -81,3 +84,21 @@ def check_names(parts: Mapping[str, str]) -> None:
     given = [(part, parts[part]) for part in ("namespace", "name") if part in parts]
     if problems := [name_problem(part, text) for part, text in given if not is_valid_name(text)]:
         raise ConfigError(problems)
+
+
+# Parses the period that a request to the history asks for.
+
+_YEAR_1_MS = parse_instant_ms("0001-01-01T00:00:00Z")
+
+
+def now_ms(request: web.Request) -> int:
+    """Return the current time in ms: the later of this node's wall clock and the time in the replicated state."""
+    return max(node_of(request).state.now_ms, request.app[CLOCK].wall_ms())
+
+
+def start_ms(request: web.Request, since: str) -> int:
+    """Return the instant that a valid ?since names. A duration is subtracted from now."""
+    try:
+        return max(0, now_ms(request) - parse_duration_ms(since))
+    except ValueError:
+        return min(max(instant_ms(since), _YEAR_1_MS), INSTANT_MS_MAX)  # the response must be able to show it

@@ -12,12 +12,12 @@ from aiohttp.http import HttpProcessingError
 
 from peercron.errors import ConfigError, PeercronError, Problem, Refused
 from peercron.formats.json_encoding import encode_json
-from peercron.http_api.auth.rights import own_namespace
-from peercron.http_api.interfaces import node_of
+from peercron.http_api.auth.rights import own_namespace, rights_of
+from peercron.http_api.interfaces import CLOCK, node_of
 from peercron.http_api.parsing.invalid_names import colon_problem
 from peercron.http_api.requests.errors import RETRYABLE, problem_of, status_of, unexpected
 from peercron.http_api.requests.errors import BadRequest as BadRequest  # routes import it from here
-from peercron.http_api.responses.shared_limits import message_for
+from peercron.http_api.requests.shared_limits import Usages, refusal_in_words
 from peercron.node.coordination.disconnects import ClientDisconnected
 
 log = logging.getLogger(__name__)
@@ -146,3 +146,12 @@ class _MalformedRequestFilter(logging.Filter):
 #: The logger that aiohttp's server writes to.
 SERVER_LOG: Final = logging.getLogger(f"{__name__}.server")
 SERVER_LOG.addFilter(_MalformedRequestFilter())
+
+
+# Words the refusal at a limit that all namespaces share, for the sender of an HTTP request.
+
+USAGES: web.AppKey[Usages] = web.AppKey("usages", dict)
+
+
+def message_for(request: web.Request, refused: Refused) -> str:
+    return refusal_in_words(refused, node_of(request), rights_of(request), request.app[CLOCK], request.app[USAGES])

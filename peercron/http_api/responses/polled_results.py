@@ -10,7 +10,7 @@ from aiohttp import web
 from peercron.formats.json_encoding import encode_json
 from peercron.http_api.auth.rights import visible_namespaces
 from peercron.http_api.auth.visible_node import visible_node
-from peercron.http_api.parsing.history_periods import now_ms
+from peercron.http_api.parsing.request_parameters import now_ms
 from peercron.http_api.responses.response import content_etag, encoded_response
 from peercron.overview.activity.running import slow_runs
 from peercron.overview.problems.problem_list import ProblemList, problems_of

@@ -20,13 +20,23 @@ from aiohttp.web_urldispatcher import UrlMappingMatchInfo
 from multidict import CIMultiDict, CIMultiDictProxy
 from yarl import URL
 
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Done
+from peercron.core.commands import Command
 from peercron.core.model.tokens import Scope
 from peercron.first_use import lazy_pattern
 from peercron.formats.api import batches
+from peercron.http_api.auth.auth import authorize_again
+from peercron.http_api.auth.disconnects import is_disconnected
 from peercron.http_api.auth.reverse_proxies import PROXY_USER
-from peercron.http_api.parsing.request_parameters import Route
+from peercron.http_api.auth.rights import own_namespace
+from peercron.http_api.auth.route_access import is_of_team
+from peercron.http_api.auth.visible_node import visible_node
+from peercron.http_api.interfaces import CLOCK, node_of
+from peercron.http_api.parsing.request_parameters import Route, fresh_state
 from peercron.http_api.responses.errors import BadRequest, handle_errors
 from peercron.http_api.routes.monitoring.metrics import count_requests
+from peercron.http_api.writes.commit import commit
 
 #: Paths of the routes that take inner requests. An inner request cannot use these routes itself.
 OUTER_PATHS: Final = frozenset({batches.RUN.path, batches.OPEN_FRAMES.path})
@@ -114,3 +124,35 @@ def check_inner_request(request: web.Request, route: Route) -> None:
         raise BadRequest("path", f"{request.method} {request.path:.200} must be sent as a separate request")
     if not _TARGET.fullmatch(request.path_qs):
         raise BadRequest("path", "must begin with a slash and be percent-encoded, without spaces")
+
+
+# Gives an HTTP request to the handlers in `http_api.requests`.
+
+
+class HttpRequest:
+    """Implements `requests.interfaces.Request`."""
+
+    def __init__(self, request: web.Request) -> None:
+        self._request, self.node, self.clock = request, node_of(request), request.app[CLOCK]
+        self.headers: Mapping[str, str] = request.headers
+        self.names: Mapping[str, str] = request.match_info
+        self.namespace = own_namespace(request)
+
+    @property
+    def is_of_team(self) -> bool:
+        return is_of_team(self._request)
+
+    async def commit(self, command: Command) -> Done:
+        return await commit(self._request, command)
+
+    async def fresh_state(self) -> ClusterState:
+        return await fresh_state(self._request)
+
+    def visible_state(self) -> ClusterState:
+        return visible_node(self._request).state
+
+    def still_waits(self) -> bool:
+        if is_disconnected(self._request):
+            return False
+        authorize_again(self._request)
+        return True

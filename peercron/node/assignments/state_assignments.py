@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from peercron.core.model.runs import Attempt, AttemptState
-from peercron.core.queries.attempts.disconnected_attempts import is_disconnected
+from peercron.core.queries.attempts.uncertain_attempts import is_disconnected
 from peercron.core.queries.nodes.member_names_and_sessions import has_open_session
 from peercron.core.queries.pools.capacity import room_on
 from peercron.core.reconciler.assignments import (

@@ -23,7 +23,6 @@ from peercron.core.struct_rows import as_struct
 from peercron.errors import DataDirError
 from peercron.node.history import audit_table
 from peercron.node.history.audit_table import AuditBatch, AuditGap, Deleted, utf8
-from peercron.node.history.audit_trimming import delete_old_entries
 from peercron.node.history.damage import Damaged, Loss, check_pages, damage_of, delete, inodes, set_aside, stored_bytes
 from peercron.node.history.forks import Author, Fork, add_fork, old_author, set_old_author, with_gaps
 from peercron.node.history.limits import GAPS_MAX, QUESTION_S_MAX
@@ -39,7 +38,7 @@ from peercron.node.history.schema import (
     connect_for_writing,
     transaction,
 )
-from peercron.node.history.trimming import Unfinished, release_pages, trim_by_age, trim_by_size
+from peercron.node.history.trimming import Unfinished, delete_old_entries, release_pages, trim_by_age, trim_by_size
 from peercron.system.config.settings import HISTORY_BYTES_MAX, KEEP_AUDIT_MS, KEEP_HISTORY_MS
 from peercron.system.host.atomic_files import make_folders
 from peercron.system.host.file_status import exists

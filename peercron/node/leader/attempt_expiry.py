@@ -20,7 +20,7 @@ from peercron.consensus.member_leases import AttemptLeases, SessionAttempt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import ExpireAttempt
 from peercron.core.model.runs import Attempt
-from peercron.core.queries.attempts.disconnected_attempts import disconnected_on, is_of_old_cluster
+from peercron.core.queries.attempts.uncertain_attempts import disconnected_on, is_of_old_cluster
 from peercron.errors import ProposalError
 from peercron.node.replication.proposals import Submit
 from peercron.system.background_tasks import start_task

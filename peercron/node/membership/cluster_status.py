@@ -19,7 +19,7 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.members import VOTING, Invitation, Role, Seat
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.queries.alerts.streaks import problem_of
-from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
+from peercron.core.queries.attempts.uncertain_attempts import disconnected_on
 from peercron.core.queries.jobs.pauses import shown_end_ms
 from peercron.core.queries.nodes.late_founders import joined_member
 from peercron.core.reasons import words

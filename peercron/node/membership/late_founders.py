@@ -20,7 +20,7 @@ from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.feature_level import SERVED_LEVEL, is_served, is_unsupported, unsupported_seats, why_not_served
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.names import is_valid_name
-from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
+from peercron.core.queries.attempts.uncertain_attempts import disconnected_on
 from peercron.core.queries.nodes.late_founders import PLACEHOLDER_VERSION
 from peercron.core.row_copies import replace
 from peercron.errors import NoLeader

@@ -17,7 +17,7 @@ from peercron.core.commands.members import ExpireSession, OpenSession, StopSessi
 from peercron.core.feature_level import row_in_level, with_late_fields
 from peercron.core.limits import LOST_AFTER_MS_MAX
 from peercron.core.model.members import Member, MemberInfo
-from peercron.core.queries.attempts.disconnected_attempts import is_only_member
+from peercron.core.queries.attempts.uncertain_attempts import is_only_member
 from peercron.core.queries.nodes.member_names_and_sessions import has_open_session
 from peercron.core.reasons import words
 from peercron.errors import DataDirError, NoLeader, ProposalError

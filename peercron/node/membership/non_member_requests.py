@@ -8,8 +8,7 @@ import ssl
 from collections.abc import Mapping
 from typing import Any, Final
 
-from peercron.consensus.tcp_connect import connect
-from peercron.consensus.transport import DIAL_TIMEOUT_S
+from peercron.consensus.transport import DIAL_TIMEOUT_S, connect
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import NONCE_BYTES, OTHER_SECRET, Channel, Credentials
 from peercron.formats.wire.untyped_msgpack import pack, unpack

@@ -13,7 +13,7 @@ from hashlib import sha256
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.rates import NO_RATE, format_rate
+from peercron.core.model.pools import NO_RATE, format_rate
 from peercron.core.model.resources import DeclaredPool
 from peercron.core.queries.jobs.resources import owner_of, present_resource
 from peercron.core.row_copies import replace

@@ -13,7 +13,7 @@ from itertools import product, takewhile
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.merged_histories import RecordSuccesses
+from peercron.core.commands.snapshot_restore import RecordSuccesses
 from peercron.core.limits import LEDGER_KEPT_PER_JOB, OLD_SUCCESSES_MAX
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.flows import ALONE

@@ -27,7 +27,7 @@ from peercron.core.commands.snapshot_restore import (
     StageSuccesses,
 )
 from peercron.core.limits import OLD_SUCCESSES_MAX
-from peercron.core.queries.attempts.disconnected_attempts import attempts_before_restore, inherited_tokens
+from peercron.core.queries.attempts.uncertain_attempts import attempts_before_restore, inherited_tokens
 from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
 from peercron.formats.wire.snapshot import SnapshotChecker, SnapshotReader, TablesReader

@@ -14,7 +14,7 @@ from peercron.clock import Clock
 from peercron.consensus.driver import Driver
 from peercron.consensus.member_leases import Session, SessionAttempt, SessionLeases
 from peercron.core.commands.members import ExpireSession
-from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
+from peercron.core.queries.attempts.uncertain_attempts import disconnected_on
 from peercron.errors import NoLeader, ProposalError
 from peercron.node.leader.attempt_expiry import AttemptExpiry
 from peercron.node.replication.proposals import Submit

@@ -28,14 +28,14 @@ from peercron.core.limits import (
     REASON_LENGTH_MAX,
     RESULT_BYTES_MAX,
 )
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState
 from peercron.core.model.watched_files import FileIdentity
 from peercron.core.model.workers import Worker
 from peercron.core.queries.flows.step_results import takes_any_value
 from peercron.core.queries.nodes.health_checks import is_probed_by_members
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
-from peercron.core.queries.pools.rates import awaits_start
+from peercron.core.queries.pools.queues import awaits_start
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reconciler.lost_after import lost_after_range

@@ -22,7 +22,7 @@ from peercron.core.queries.runs.run_finder import RunFinder
 from peercron.execution.outputs.holdings import Holdings, Packed
 from peercron.execution.outputs.search import attempt_of
 from peercron.formats.api.runs import BATCH_COPIES_MAX, CHECKED_NAMES_MAX, OutputsChecked, OutputToKeep
-from peercron.formats.outputs.losses import Incomplete
+from peercron.formats.outputs.pieces import Incomplete
 from peercron.node.port import NodePort
 from peercron.outputs.copies.output_keepers import TRIED_MAX, KeeperRequests, keepers
 from peercron.system.background_tasks import Tasks

@@ -20,7 +20,7 @@ from peercron.execution.outputs.holdings import Holdings
 from peercron.execution.outputs.search import attempt_of
 from peercron.execution.outputs.unwritten_outputs import UNWRITTEN_LINE
 from peercron.first_use import dataclass
-from peercron.formats.outputs.losses import Incomplete
+from peercron.formats.outputs.pieces import Incomplete
 from peercron.node.outgoing.relay import Relay
 from peercron.node.port import NodePort
 from peercron.outputs.copies.output_keepers import KeeperRequests

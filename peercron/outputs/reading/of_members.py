@@ -14,10 +14,9 @@ import aiohttp
 
 from peercron.core.model.members import Member
 from peercron.formats.outputs.frames import MEDIA_TYPE, FrameReader, Note
-from peercron.formats.outputs.losses import Incomplete, Loss
-from peercron.formats.outputs.pieces import Piece
+from peercron.formats.outputs.pieces import Incomplete, Loss, Piece
 from peercron.node.outgoing.outgoing_session import url_of
-from peercron.node.workers.output_reads import READ_S
+from peercron.node.workers.outputs import READ_S
 from peercron.outputs.reading.reader import Reader
 from peercron.outputs.reading.stored import FORWARDED, LOG_SOURCE, MAY_BE_LOST, ORIGINAL, Absent
 from peercron.system.net.tls.handshake_errors import tls_errors, tls_failure

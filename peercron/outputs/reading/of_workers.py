@@ -9,8 +9,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES_MAX, OUTPUT_SEGMENT_BYTES
 from peercron.core.model.runs import Attempt
 from peercron.core.names import is_valid_worker_id
-from peercron.formats.outputs.losses import Incomplete, unknown_end
-from peercron.formats.outputs.pieces import Piece, check_piece
+from peercron.formats.outputs.pieces import Incomplete, Piece, check_piece, unknown_end
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece
 from peercron.node.port import NodePort
 from peercron.outputs.reading.stored import Absent

@@ -20,7 +20,7 @@ from peercron.core.queries.runs.counted_shards import is_one_of_many
 from peercron.execution.outputs.output import split_tail
 from peercron.execution.outputs.pieces import Piece
 from peercron.first_use import dataclass
-from peercron.formats.outputs.losses import Loss
+from peercron.formats.outputs.pieces import Loss
 from peercron.outputs.reading.line_index import HELD_SEGMENTS, LineIndex, Segment, joined
 from peercron.outputs.reading.reader import Reader
 from peercron.outputs.reading.sources import Wanted, open_output

@@ -28,8 +28,7 @@ from peercron.execution.outputs.output import split_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.first_use import dataclass
 from peercron.formats.outputs.frames import Note
-from peercron.formats.outputs.losses import Incomplete, Loss
-from peercron.formats.outputs.pieces import Piece
+from peercron.formats.outputs.pieces import Incomplete, Loss, Piece
 from peercron.outputs.reading.of_members import Members, NoAnswer
 from peercron.outputs.reading.of_workers import WorkerOutput, ran_on_worker
 from peercron.outputs.reading.reader import Reader

@@ -16,8 +16,7 @@ from peercron.core.queries.runs.counted_shards import is_one_of_many
 from peercron.execution.outputs.copies import archive_path, read_checked
 from peercron.execution.outputs.output import split_tail
 from peercron.formats.outputs.frames import Note
-from peercron.formats.outputs.losses import Incomplete, Loss
-from peercron.formats.outputs.pieces import Piece, split_at_segments
+from peercron.formats.outputs.pieces import Incomplete, Loss, Piece, split_at_segments
 from peercron.outputs.reading.reader import Reader
 from peercron.system.host.file_status import is_file
 from peercron.units import counted

@@ -13,7 +13,7 @@ from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.queries.runs.run_finder import RunFinder
 from peercron.execution.outputs.missing_files import why_incomplete
-from peercron.execution.outputs.removals import ANY_JOB, read_removals
+from peercron.execution.outputs.retention import ANY_JOB, read_removals
 from peercron.execution.outputs.search import Match, find_text
 from peercron.execution.process_attempts import file_stem
 from peercron.first_use import dataclass

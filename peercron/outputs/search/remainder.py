@@ -38,9 +38,7 @@ from peercron.outputs.reading.reader import Reader
 from peercron.outputs.reading.sources import Opened, Wanted, open_output
 from peercron.outputs.reading.stored import is_cut
 from peercron.outputs.search.files import Coverage, Sought, line_view
-from peercron.outputs.search.gaps import Gaps
-from peercron.outputs.search.older_runs import UNKNOWN, OlderRuns
-from peercron.outputs.search.unknown_runs import UnknownRuns
+from peercron.outputs.search.gaps import UNKNOWN, Gaps, OlderRuns, UnknownRuns
 from peercron.views.json_rows import instant
 from peercron.views.runs.history import run_of_row
 

@@ -15,12 +15,12 @@ from peercron.errors import Refused
 from peercron.formats.api import problems as api
 from peercron.formats.api.history import MissingTime
 from peercron.formats.api.overview import ComingSlot
-from peercron.node.history.failed_slots import Usual
 from peercron.node.history.history_queries import missing
 from peercron.node.history.queries import Window, count_outcomes
+from peercron.node.history.slot_outcomes import Usual
 from peercron.node.port import NodePort
 from peercron.overview.activity.running import COMPARED_MAX, oldest_running, usual_of
-from peercron.overview.jobs.backlogs import backlog_of
+from peercron.overview.jobs.job_summaries import backlog_of
 from peercron.overview.jobs.next_slots import soonest_slots
 from peercron.system.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.views.json_rows import instant

@@ -13,13 +13,12 @@ from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import Run, RunState
 from peercron.errors import Refused
 from peercron.formats.api.history import Report
-from peercron.node.history.failed_slots import usual_durations
 from peercron.node.history.history_queries import missing, unknown_lines, unknown_periods
 from peercron.node.history.merged_runs import ends_of_live_runs
 from peercron.node.history.queries import Window, count_asked_retries, count_jobs, count_outcomes
+from peercron.node.history.slot_outcomes import usual_durations
 from peercron.node.port import NodePort
-from peercron.overview.activity.repeated_runs import repeats_since, repeats_view
-from peercron.overview.activity.run_notes import notes_since
+from peercron.overview.activity.remarkable_runs import notes_since, repeats_since, repeats_view
 from peercron.overview.activity.running import oldest_running, slow_runs
 from peercron.overview.problems.problem_list import problems_of
 from peercron.system.cooperative_iteration import (

@@ -17,8 +17,8 @@ from peercron.core.queries.flows.packed_flows import (
 )
 from peercron.errors import Refused
 from peercron.formats.api import flows as api
-from peercron.node.history.failed_slots import DURATIONS_MIN
 from peercron.node.history.queries import find_run
+from peercron.node.history.slot_outcomes import DURATIONS_MIN
 from peercron.node.port import NodePort
 from peercron.system.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.system.text.error_lines import ErrorLine

@@ -7,7 +7,7 @@ from typing import Final
 
 from peercron.core.model.runs import Run
 from peercron.errors import Refused
-from peercron.node.history.failed_slots import Usual, usual_durations
+from peercron.node.history.slot_outcomes import Usual, usual_durations
 from peercron.node.port import NodePort
 from peercron.system.cooperative_iteration import in_parts, iterate_cooperatively
 from peercron.views.runs.long_runs import LONG_MS_MIN, is_too_long, longest_running, started_ms

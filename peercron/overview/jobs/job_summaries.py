@@ -3,27 +3,38 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterator
 from json import loads
-from typing import Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
-from peercron.core.model.runs import LedgerEntry, RunState
+from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, Task
+from peercron.core.names import short_name
+from peercron.core.part_names import part_name
+from peercron.core.placement.shard_actions import live_shards
+from peercron.core.queries.pools.queues import rank_of
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.queries.runs.lookups import duration_of_last_run, last_entry, live_runs
+from peercron.core.queries.runs.packed_runs import id_of_packed, outcome_and_times, unpack_entry, unpack_run
 from peercron.core.reasons import words
 from peercron.formats.api import overview as api
+from peercron.formats.api.overview import Backlog
 from peercron.formats.jobspec.hidden_values import with_hidden_passwords
 from peercron.formats.jobspec.schedules.in_words import schedule_in_words
 from peercron.formats.jobspec.triggers import render_trigger
-from peercron.overview.jobs.backlogs import backlog_of
 from peercron.overview.jobs.conditions import Unwell, conditions_of, last_error_line
 from peercron.overview.jobs.next_slots import next_slot_of
-from peercron.overview.jobs.recent_slots import recent_slots
 from peercron.system.redaction.credentials import shown_address, without_passwords
 from peercron.system.shell.scripts import script_summary
+from peercron.units import counted
 from peercron.views.json_rows import instant, pause_view
 from peercron.views.runs.long_runs import started_ms
+from peercron.views.runs.waiting_runs import due_items, obstacle_of, wait_of
+
+if TYPE_CHECKING:
+    from peercron.formats.api.overview import RecentSlot
 
 #: Number of past slots in `recent`.
 RECENT: Final = 10
@@ -112,3 +123,68 @@ def _clipped(text: str, characters_max: int) -> str:
 def _last_view(entry: LedgerEntry) -> api.LastSlot:
     reason = words(entry.reason)
     return {"run": entry.run_id, "outcome": entry.outcome.value, "at": instant(entry.decided_ms), "reason": reason}
+
+
+# The waiting work of a job, in few words.
+
+
+def backlog_of(state: ClusterState, job: Job, now_ms: int) -> Backlog | None:
+    """Return what waits for the job's pool or locks, or behind a delayed item. None: nothing does."""
+    definition = job.definition
+    if not (definition.pool or definition.lock or definition.queue) or not (waits := list(_waits(state, job, now_ms))):
+        return None
+    text = "; ".join(f"{counted(count, 'waits', 'wait')} {what}" for count, what, _ in waits)
+    return {"job": job.key, "text": text, "earliest_start": instant(min(at_ms for *_, at_ms in waits) or None)}
+
+
+def _waits(state: ClusterState, job: Job, now_ms: int) -> Iterator[tuple[int, str, int]]:
+    """Yield how many wait, for what, and their earliest start, or 0 if it is unknown."""
+    pool, queue = job.definition.pool, job.definition.queue
+    runs = (each for run in live_runs(state, job.uid) for each in (live_shards(state, run) if run.shards else (run,)))
+    waiting = [(run, name) for run in runs if (name := obstacle_of(state, job, run))]
+    if pooled := [run for run, name in waiting if name == pool]:
+        wait = wait_of(state, min(pooled, key=lambda run: rank_of(state, pool, run)), now_ms)
+        items = due_items(state, queue) if queue and not job.paused else 0
+        yield len(pooled) + items, f"for pool {pool}", (wait.earliest_ms or 0) if wait else 0
+    if locks := [name for _, name in waiting if name != pool]:
+        count = len(set(locks))
+        yield len(locks), f"for {count:,} locks" if count > 1 else f"for lock {short_name(locks[0])}", 0
+    if queue and (first := (index := queue_index(state, queue)).next_blocking):
+        groups = index.delayed_groups
+        which = "their groups" if len(groups) > 1 else f"group {part_name(first.group)}"
+        yield groups.behind, f"behind {which}", first.not_before_ms
+
+
+# The last slots of a job with their durations, for a small bar chart.
+
+#: A larger packed run has many shards, and unpacking it takes long. Its duration counts from its creation.
+UNPACKED_BYTES_MAX: Final = 20_000
+#: At most this many of the slots are live runs, so that a long queue does not hide all outcomes.
+LIVE_SHOWN_MAX: Final = 3
+
+
+def recent_slots(state: ClusterState, job_uid: str, count: int) -> list[RecentSlot]:
+    """Return at most `count` slots of a job: the last ones that have ended, oldest first, and then live runs."""
+    live = [_live_slot(run) for run in live_runs(state, job_uid)[: min(count, LIVE_SHOWN_MAX)]]
+    entries = state.ledger.get(job_uid, ())
+    ended = {id_of_packed(job_uid, packed): packed for packed in state.ended_runs.get(job_uid, ())}
+    slots: list[RecentSlot] = []
+    for packed in entries[max(0, len(entries) - count + len(live)) :]:
+        entry = unpack_entry(job_uid, packed)
+        took_ms = _duration_ms(ended[entry.run_id]) if entry.run_id in ended else None
+        at = instant(entry.slot_ms)
+        slots.append({"run": entry.run_id, "at": at, "outcome": entry.outcome.value, "took_ms": took_ms})
+    return slots + live
+
+
+def _live_slot(run: Run) -> RecentSlot:
+    return {"run": run.id, "at": instant(run.slot_ms), "outcome": run.state.value, "took_ms": None}
+
+
+def _duration_ms(packed: bytes) -> int | None:
+    if len(packed) > UNPACKED_BYTES_MAX:
+        _, created_ms, finished_ms = outcome_and_times(packed)
+        return max(0, finished_ms - created_ms)
+    run = unpack_run("", "", packed)
+    starts = [attempt.started_ms for attempt in run.tries if attempt.started_ms]
+    return max(0, run.finished_ms - min(starts)) if starts and run.finished_ms is not None else None

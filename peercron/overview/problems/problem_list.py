@@ -14,9 +14,8 @@ from peercron.errors import Refused
 from peercron.formats.api.repairs import ClusterVerdict
 from peercron.formats.wire.secret_keys import has_scrypt
 from peercron.node.assignments.secrets import unreadable_secrets
-from peercron.node.history.failed_slots import open_troubles
 from peercron.node.history.queries import incidents
-from peercron.node.history.unfinished_slots import unfinished_slots
+from peercron.node.history.slot_outcomes import open_troubles, unfinished_slots
 from peercron.node.membership.cluster_status import HEALTHY
 from peercron.node.port import NodePort
 from peercron.system.cooperative_iteration import in_parts, iterate_cooperatively

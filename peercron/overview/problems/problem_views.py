@@ -26,13 +26,12 @@ from peercron.core.queries.runs.lookups import find_run, last_entry
 from peercron.errors import Refused
 from peercron.formats.api import problems as api
 from peercron.formats.service_steps import step_views
-from peercron.node.history.failed_slots import Usual
 from peercron.node.history.queries import count_asked_retries, count_outcomes
+from peercron.node.history.slot_outcomes import Usual
 from peercron.node.port import NodePort
-from peercron.overview.activity.repeated_runs import repeats_since, repeats_view
-from peercron.overview.activity.run_notes import notes_since
+from peercron.overview.activity.remarkable_runs import notes_since, repeats_since, repeats_view
 from peercron.overview.activity.running import usual_of
-from peercron.overview.jobs.recent_slots import recent_slots
+from peercron.overview.jobs.job_summaries import recent_slots
 from peercron.overview.problems.problem_groups import Cause, Groups, group_problems
 from peercron.overview.problems.problem_list import ProblemList, verdict_for
 from peercron.system.cooperative_iteration import (

@@ -13,8 +13,7 @@ from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import NOUNS, DeclaredChannel, resource_key
 from peercron.core.names import short_name
-from peercron.core.queries.jobs.former_owners import former_owners, owners_in_turn
-from peercron.core.queries.jobs.owners import own_moves, pruned_owners
+from peercron.core.queries.jobs.owners import former_owners, own_moves, owners_in_turn, pruned_owners
 from peercron.core.queries.jobs.resources import all_resources, resources_of
 from peercron.formats.jobspec.parse import JobsDocument
 from peercron.system.cooperative_iteration import iterate_cooperatively

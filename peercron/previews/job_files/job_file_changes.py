@@ -15,10 +15,9 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.names import short_name
 from peercron.core.queries.jobs.deleted_jobs import returning_job
-from peercron.core.queries.jobs.file_pauses import is_exported_as_paused_by_hand, pause_after_file
 from peercron.core.queries.jobs.owners import own_moves
 from peercron.core.queries.jobs.revisions import waiting_on_own_revision
-from peercron.core.queries.jobs.statuses import pause_after, pause_of
+from peercron.core.queries.jobs.statuses import is_exported_as_paused_by_hand, pause_after, pause_after_file, pause_of
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api import jobs_toml as api
 from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency

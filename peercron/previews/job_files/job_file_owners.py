@@ -2,21 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from peercron.access.sight import sight_of
 from peercron.core import row_copies
+from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
-from peercron.core.model.jobs import Job
-from peercron.core.queries.jobs.former_owners import is_from_file
-from peercron.core.queries.jobs.owners import absent_teams, owner_conflicts
+from peercron.core.limits import LINKED_OWNERS_MAX, PRUNED_OWNERS_MAX
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.names import CRONTAB_OWNER, IMPORT_OWNER
+from peercron.core.queries.jobs.application_jobs import is_application_job
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.owners import (
+    absent_teams,
+    changes_more_than_owner,
+    former_owners,
+    has_come_back,
+    is_from_file,
+    owned_since,
+    owner_conflicts,
+    owners_in_turn,
+)
 from peercron.core.reasons import words
 from peercron.errors import Refused
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec
 from peercron.previews.authors import Author
 from peercron.previews.job_files.absent_jobs import absent_jobs
-from peercron.previews.job_files.handovers import Handovers, earlier_handovers, note_on_revert, note_on_staying
-from peercron.previews.job_files.owner_links import next_links, owners_of_files, owners_until_now
+from peercron.previews.job_files.rename_preview import without_names
 from peercron.system.cooperative_iteration import filter_cooperatively, iterate_cooperatively, list_cooperatively
 
 #: One command releases at most this many jobs. The next ones release the others.
@@ -79,3 +93,140 @@ def _without_jobs(command: ApplyJobs, keys: dict[str, str]) -> ApplyJobs:
         statuses=tuple([pair for pair in command.statuses if pair[0] not in keys]),
         moves=tuple([pair for pair in command.moves if pair[1] not in keys]),
     )
+
+
+# Keeps a job with the owner that has copied it, although the files of its former owner still have it.
+#
+# Otherwise each `apply` would take the job back, and the former owner would delete it with `--prune`.
+
+
+class Handovers(NamedTuple):
+    """The jobs of a file that have gone from its owner to another one. Both tables have that other owner, by key."""
+
+    staying: dict[str, str]
+    #: The jobs that go back to the file's owner, because the file reverts a rename of that owner. The sign of a rename:
+    #: the other owner took all its jobs at once, and the file has exactly these jobs.
+    reverted: dict[str, str]
+
+
+async def earlier_handovers(
+    state: ClusterState, jobs: Sequence[Job], specs: Sequence[JobSpec], owners: Collection[str], now_ms: int
+) -> Handovers:
+    """Return the jobs that the file would take back. `jobs`: all that its sender may define. `owners`: the file's."""
+    claims = dict[tuple[str, str], list[Job]]()
+    async for spec in iterate_cooperatively(specs):
+        job, owner = state.jobs.get(state.job_uids.get(spec.key, "")), spec.definition.owner
+        if job is None or (holder := job.definition.owner) == "" or holder in owners:
+            continue
+        is_equal = not changes_more_than_owner(job, spec.definition, spec.paused, spec.status, now_ms)
+        if is_equal and owner in former_owners(state, job):  # `apply` refuses a file that changes more
+            claims.setdefault((owner, holder), []).append(job)
+    given, present, listed = Handovers({}, {}), dict[str, list[Job]](), dict[str, set[str]]()
+    async for job in iterate_cooperatively(jobs if claims else ()):
+        present.setdefault(job.definition.owner, []).append(job)
+    async for spec in iterate_cooperatively(specs if claims else ()):
+        if not _returns(state, spec.definition, now_ms):
+            listed.setdefault(spec.definition.owner, set()).add(spec.key)
+    for (owner, holder), claimed in claims.items():
+        is_revert = await _is_revert(state, claimed, present.get(holder, ()), listed[owner])
+        (given.reverted if is_revert else given.staying).update({job.key: holder for job in claimed})
+    return given
+
+
+async def _is_revert(state: ClusterState, claimed: Sequence[Job], theirs: Sequence[Job], listed: set[str]) -> bool:
+    """Return whether a file reverts a rename of its owner: the other owner took all of the file's jobs at once.
+
+    The file may lack a job of the other owner only if that owner has had the job before, as after an earlier revert.
+    """
+    lacking = [job for job in theirs if job.key not in listed]
+    if len(theirs) - len(lacking) < len(listed):
+        return False
+    if not all(await list_cooperatively(has_come_back(state, job) for job in lacking)):
+        return False
+    return len(set(await list_cooperatively(owned_since(state, job) for job in (*claimed, *lacking)))) == 1
+
+
+def _returns(state: ClusterState, definition: Definition, now_ms: int) -> bool:
+    return returning_job(sight_of(state).state, definition, now_ms) is not None
+
+
+def note_on_staying(owner: str) -> str:
+    return (
+        f"it stays with the owner {owner}, whose files have taken it from these; "
+        "remove it here, or take it back with --take-over, as after a rename of the owner"
+    )
+
+
+def note_on_revert(owner: str) -> str:
+    return (
+        f"it comes back from the owner {owner}, as in the revert of a rename; "
+        f"if {owner} is another repository, apply that again, and then remove the job here"
+    )
+
+
+# Decides which other owners the files of a change may have had, so that `apply` names the jobs of those too.
+#
+# The cluster knows files by their owner. Files without one count as those of the owner "". The jobs of another owner
+# get a link to the files if these take a job from that owner, or are applied together with its files. The link lasts
+# until that owner applies files of its own.
+
+#: Pairs of (owner, the `Job.linked_owners` of its jobs).
+Links = tuple[tuple[str, tuple[str, ...]], ...]
+
+
+def owners_of_files(document: JobsDocument) -> set[str]:
+    owners = {spec.definition.owner for spec in document.specs}.union(document.more_owners)
+    return owners | {document.owner} if document.owner or not owners else owners
+
+
+def can_be_linked(job: Job) -> bool:
+    """Return False for a job of Python code or of a crontab. Its owner is no former name of any files."""
+    return not (is_application_job(job) or job.definition.owner.startswith((IMPORT_OWNER, CRONTAB_OWNER)))
+
+
+async def owners_until_now(
+    state: ClusterState, jobs: Sequence[Job], document: JobsDocument, owners: set[str], staying: Collection[str]
+) -> set[str]:
+    """Return the other owners that the files may have had before this commit.
+
+    `jobs`: those that have an owner or a file. `staying`: the keys of the files' jobs that stay with another owner.
+    """
+    jobs = await filter_cooperatively(can_be_linked, jobs)
+    listed, oldest, stays_since = {spec.key for spec in document.specs}, dict[str, int](), dict[str, int]()
+    found, present, earlier = set[str](), set[str](), set[str]()
+    async for job in iterate_cooperatively(jobs):
+        present.add(owner := job.definition.owner)
+        if staying and job.key in listed:
+            earlier.update(owners_in_turn(state, job)[:-1])
+        if job.key in listed and job.key not in staying:
+            found.add(owner)
+        elif staying:
+            since = owned_since(state, job)
+            for table in (oldest, stays_since) if job.key in staying else (oldest,):
+                table[owner] = min(since, table.get(owner, since))
+    # Some jobs of the files stay with another owner. That owner may be the name that a reverted commit gave to these
+    # files, if the staying jobs are among its oldest, or if it has owned one of the files' jobs before.
+    found.update(owner for owner, since in stays_since.items() if since == oldest[owner] or owner in earlier)
+    # A commit may rename both a job and its owner. With `moved_from`, that has a note of its own.
+    new = (spec for spec in document.specs if spec.definition.owner not in present and not spec.moved_from)
+    alike = {without_names(spec.definition) async for spec in iterate_cooperatively(new if jobs else ())}
+    tasks = {each.task async for each in iterate_cooperatively(alike)}
+    candidates = await filter_cooperatively(lambda job: job.definition.task in tasks, jobs if alike else ())
+    async for job in iterate_cooperatively(candidates):
+        if job.key not in listed and without_names(job.definition) in alike:
+            found.add(job.definition.owner)
+    return found - owners
+
+
+async def next_links(jobs: Sequence[Job], document: JobsDocument, owners: set[str], before: set[str]) -> Links:
+    """Return the links that change. `before`: the result of `owners_until_now`."""
+    in_order = sorted(owners)
+    together = in_order[: LINKED_OWNERS_MAX + 1] if document.more_owners else []
+    is_whole = bool(together) or len(owners) == 1  # otherwise it is an export, and not the file of any owner
+    whole = in_order if is_whole else filter(None, [document.owner])
+    links = {owner: [each for each in together if each != owner] for owner in whole}
+    async for job in iterate_cooperatively(jobs if before else ()):
+        owner, linked = job.definition.owner, job.linked_owners
+        if owner not in links and owner not in owners and (owner in before or not before.isdisjoint(linked)):
+            links[owner] = list(dict.fromkeys([*in_order[:LINKED_OWNERS_MAX], *linked]))
+    return tuple([(owner, tuple(each[:LINKED_OWNERS_MAX])) for owner, each in links.items()][: 2 * PRUNED_OWNERS_MAX])

@@ -15,7 +15,7 @@ from peercron.core.model.task_kinds import Task
 from peercron.core.model.triggers import Trigger
 from peercron.core.names import CRONTAB_OWNER, short_name
 from peercron.core.queries.jobs.deleted_jobs import returning_job
-from peercron.core.queries.jobs.former_owners import is_from_file
+from peercron.core.queries.jobs.owners import is_from_file
 from peercron.core.queries.jobs.revisions import revisions_of
 
 

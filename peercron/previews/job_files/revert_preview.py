@@ -14,8 +14,7 @@ from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.names import short_name
 from peercron.core.queries.flows.unrepaired_flows import count_problems
 from peercron.core.queries.jobs.deleted_jobs import returning_job
-from peercron.core.queries.jobs.file_pauses import is_paused_by_hand, present_pause
-from peercron.core.queries.jobs.statuses import pause_after
+from peercron.core.queries.jobs.statuses import is_paused_by_hand, pause_after, present_pause
 from peercron.core.queries.runs.lookups import live_runs
 from peercron.formats.api.jobs_toml import Change
 from peercron.formats.jobspec.parse import JobSpec

@@ -10,7 +10,7 @@ class Timers:
     """The timeouts of one profile, in milliseconds.
 
     A leader counts as lost after a silence of `election_min_ms` to `election_max_ms`. Within this range, the timeout
-    rises when the leader's messages arrive late; see `peercron/consensus/failure_detector.py`.
+    rises when the leader's messages arrive late; see `peercron/consensus/election_rules.py`.
 
     A node renews its session every `renew_ms`. The leader expires the session `lease_ms` after the last renewal. By
     then the node's attempts must be dead. So its guardian process sends them SIGTERM after `stop_ms` and SIGKILL after

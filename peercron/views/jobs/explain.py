@@ -13,7 +13,7 @@ from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.flows import Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
-from peercron.core.model.rates import format_rate
+from peercron.core.model.pools import format_rate
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask

@@ -25,7 +25,7 @@ from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, Contend
 from peercron.core.feature_level import LEVEL
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.resources import DeclaredPool
@@ -34,7 +34,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.workers import Worker
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.nodes.workers import worker_named
-from peercron.core.queries.pools.rates import awaits_start
+from peercron.core.queries.pools.queues import awaits_start
 from peercron.core.queries.runs.lookups import runs_of
 from peercron.core.queries.runs.packed_runs import unpack_entry
 from peercron.core.reasons import words

@@ -46,8 +46,7 @@ from peercron.views.problems.unrepaired_flows import unrepaired_problems
 from peercron.views.runs.capacity_shortages import due_ms
 from peercron.views.runs.disconnected_attempts import member_disconnection, visible_disconnected
 from peercron.views.runs.long_runs import started_ms
-from peercron.views.workers.worker_faults import fault_lines
-from peercron.views.workers.workers import missed_workers
+from peercron.views.workers.workers import fault_lines, missed_workers
 
 #: At most this many of the runs that wait for a node are examined, the oldest first.
 WAITING_EXAMINED: Final = 1_000
@@ -61,7 +60,7 @@ Open = Mapping[tuple[str, str], ListedProblem]
 
 
 class Trouble(Protocol):
-    """The failed slots of one job, or its missed slots. See `peercron.node.history.failed_slots`."""
+    """The failed slots of one job, or its missed slots. See `peercron.node.history.slot_outcomes`."""
 
     @property
     def newest(self) -> HistoryRow: ...

@@ -23,7 +23,7 @@ from peercron.views.problems.run_repairs import backfill_of_step, scheduled_slot
 
 
 class Unfinished(Protocol):
-    """The skipped or cancelled slots of one job. See `peercron.node.history.unfinished_slots`."""
+    """The skipped or cancelled slots of one job. See `peercron.node.history.slot_outcomes`."""
 
     @property
     def newest(self) -> HistoryRow: ...

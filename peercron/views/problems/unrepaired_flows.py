@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 from peercron.access.sight import sight_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OpenAlert, ProblemKind
+from peercron.core.model.flows import UnrepairedFlow
 from peercron.core.model.jobs import Job
-from peercron.core.model.unrepaired_flows import UnrepairedFlow
 from peercron.core.names import short_name
 from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.flows.jobs_of_flow import first_job

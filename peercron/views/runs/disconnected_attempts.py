@@ -11,7 +11,7 @@ from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import Attempt, Run, RunState
 from peercron.core.placement.shard_actions import live_shards
-from peercron.core.queries.attempts.disconnected_attempts import disconnected_on, is_disconnected, moves_at_ms
+from peercron.core.queries.attempts.uncertain_attempts import disconnected_on, is_disconnected, moves_at_ms
 from peercron.core.queries.locks import lock_of
 from peercron.core.queries.nodes.member_names_and_sessions import node_of
 from peercron.core.reasons import code_of

@@ -11,8 +11,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Attempt, Run, RunState
 from peercron.core.placement.failure_budget import failures_allowed
 from peercron.core.placement.shard_actions import live_shards, member_of_shard
-from peercron.core.queries.attempts.disconnected_attempts import is_disconnected
-from peercron.core.queries.attempts.late_results import late_result
+from peercron.core.queries.attempts.uncertain_attempts import is_disconnected, late_result
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.reasons import parts_of, words
 from peercron.views.name_lists import NAMES_SHOWN

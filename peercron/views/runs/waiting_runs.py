@@ -16,14 +16,13 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.locks import Claim
-from peercron.core.model.rates import format_rate
+from peercron.core.model.pools import format_rate
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
 from peercron.core.part_names import part_name
 from peercron.core.queries.locks import FOREIGN_HOLDER, lock_of, lock_taken, namespace_of_claim, waiter_id_of
 from peercron.core.queries.pools.capacity import pool_room, pool_use
-from peercron.core.queries.pools.queues import priority_of, priority_with_item, runs_ahead
-from peercron.core.queries.pools.rates import next_start_ms, rate_use
+from peercron.core.queries.pools.queues import next_start_ms, priority_of, priority_with_item, rate_use, runs_ahead
 from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import code_of, coded, words
 from peercron.core.row_copies import replace

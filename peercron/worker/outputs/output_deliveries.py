@@ -21,8 +21,8 @@ from peercron.execution.outputs.checksums import add_checksums, lacks_checksum, 
 from peercron.execution.outputs.copies import make_copy
 from peercron.execution.outputs.unwritten_outputs import text_in_place_of_file
 from peercron.execution.reconciler.interfaces import Key
-from peercron.formats.outputs.losses import Incomplete
 from peercron.formats.outputs.packing import short_copy
+from peercron.formats.outputs.pieces import Incomplete
 from peercron.formats.wire.worker_messages import Spec, UploadOutput
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.outputs.unsent_outputs import Unsent, UnsentOutputs

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from peercron.cli import resumed_streams
-from peercron.cli.coordination import key_ranges
+from peercron.cli.coordination import shared_state
 from peercron.client import Connection
 from peercron.errors import Compacted
 from tests.cli.conftest import Shell
@@ -44,7 +44,7 @@ def test_a_watch_of_a_prefix_with_a_colon_reads_both_namespaces(shell: Shell, mo
     def watch_keys(_: Connection, namespace: str, prefix: str, after: int) -> Iterator[dict[str, object]]:
         yield {"key": f"{prefix}-in-{namespace}", "revision": after + 1}  # it ends, so that no thread outlives the test
 
-    monkeypatch.setattr(key_ranges, "watch_keys", watch_keys)
+    monkeypatch.setattr(shared_state, "watch_keys", watch_keys)
     result = shell("state", "watch", "--prefix", "user:4", "--after", "1", "--count", "2", "-o", "name")
     assert sorted(result.stdout.split()) == ["user:4-in-default", "user:4-in-user"]
 

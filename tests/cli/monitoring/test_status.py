@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from peercron.core.commands.health_results import ReportHealth
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from tests.cli.conftest import Shell
 
 

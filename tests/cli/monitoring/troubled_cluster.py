@@ -19,7 +19,7 @@ from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.model.workers import Fault, FaultKind
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.attempts.disconnected_attempts import is_disconnected
+from peercron.core.queries.attempts.uncertain_attempts import is_disconnected
 from peercron.core.queries.queues.item_runs import item_facts
 from tests.cli.conftest import Shell
 from tests.core.builders import HOUR, attempt_of, definition, finished, info, internal_error, started

@@ -60,7 +60,7 @@ from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.feature_level import LEVEL
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.members import Role

@@ -20,7 +20,7 @@ from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import RunJob
 from peercron.core.model import event_log as events_module
 from peercron.core.model.event_log import END_OF_COMMAND, KINDS, Event, EventLog, audit_event
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
 from peercron.core.reasons import code_of

@@ -7,8 +7,7 @@ from dataclasses import replace
 import pytest
 
 from peercron.core.model.dependencies import NOT_NEEDED, Heard, cycle, unmet_requirement
-from peercron.core.model.health_checks import Check, CommandProbe, EndpointProbe
-from peercron.core.model.health_results import CheckProgress, after_result
+from peercron.core.model.health_checks import Check, CheckProgress, CommandProbe, EndpointProbe, after_result
 from peercron.core.model.locks import Claim, Grant, Lock, LockKind, Waiter, has_room
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.policies import Require

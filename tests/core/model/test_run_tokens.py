@@ -3,9 +3,15 @@
 import pytest
 
 from peercron.core.feature_level import level_of
-from peercron.core.model.containers import Container
-from peercron.core.model.run_tokens import has_shared_data, is_isolated, without_token_fields
-from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask
+from peercron.core.model.task_kinds import (
+    ClassTask,
+    CommandTask,
+    Container,
+    HttpTask,
+    has_shared_data,
+    is_isolated,
+    without_token_fields,
+)
 
 URL = "http://app/sync"
 #: A task, whether it is isolated, and whether it has shared data.

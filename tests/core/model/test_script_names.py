@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.model.jobs import Definition
-from peercron.core.model.script_names import name_of_copy
-from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.task_kinds import CommandTask, name_of_copy
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.reasons import code_of
 from peercron.core.validation.jobs import flaw

@@ -13,8 +13,7 @@ from peercron.core.commands.jobs import RollBackJob
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import RunJob
-from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import Check, CommandProbe, HealthReport
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry, RetryOn
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.task_kinds import CommandTask

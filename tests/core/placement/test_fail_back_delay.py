@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.limits import FAILBACK_HOLD_MS_MAX, FLAP_FORGOTTEN_MS
-from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.health_results import Opinion
+from peercron.core.model.health_checks import Check, CommandProbe, Opinion
 from peercron.core.model.placement_history import Wellness
 from peercron.core.placement.fail_back_delay import after_failure, health_history, hold_ms
 from tests.core.builders import HOUR, NOW, SECOND, cluster, definition, put

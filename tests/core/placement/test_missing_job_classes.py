@@ -15,11 +15,10 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.commands.runs import CancelRun, PlaceRun, RunJob
 from peercron.core.limits import ATTEMPTS_MAX, LACKING_KEPT
-from peercron.core.model.containers import Container
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
-from peercron.core.model.task_kinds import ClassTask, CommandTask
+from peercron.core.model.task_kinds import ClassTask, CommandTask, Container
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.placement.missing_job_classes import add_missing_class, class_missing_everywhere
 from peercron.core.placement.missing_job_classes import refused as refused_by_member

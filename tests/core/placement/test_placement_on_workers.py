@@ -13,8 +13,7 @@ from peercron.core.commands.runs import CancelRun, RunJob
 from peercron.core.commands.workers import WorkerReport
 from peercron.core.limits import SHARD_TAILS_KEPT, SHARDS_SHOWN_MAX
 from peercron.core.model.event_log import EventLog
-from peercron.core.model.health_checks import TRIGGER_CHECK, Check, EndpointProbe, FileProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import TRIGGER_CHECK, Check, EndpointProbe, FileProbe, HealthReport
 from peercron.core.model.policies import Concurrency, MaxFailures, Mode, Overlap, Retry, RetryOn
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import ClassTask

@@ -25,8 +25,7 @@ from peercron.core.limits import (
     NODE_RUNS_MAX_MAX,
     NODE_UNSTARTED_MAX,
 )
-from peercron.core.model.health_checks import Check, EndpointProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import Check, EndpointProbe, HealthReport
 from peercron.core.model.jobs import Job
 from peercron.core.model.locks import Claim
 from peercron.core.model.policies import Concurrency, Guarantee, Mode, Overlap, Retry

@@ -23,7 +23,7 @@ from peercron.core.queries.alerts.expectations import broken_expectations
 from peercron.core.schedule.calendars import holds, schedule_of
 from peercron.core.schedule.moved_slots import origins_of
 from peercron.core.schedule.slots import latest_slots, mean_period_ms, slots_between
-from peercron.previews.slot_gaps import longest_gap
+from peercron.previews.job_preview import longest_gap
 from peercron.views.jobs.explain import explain
 from peercron.views.jobs.explain_slot import explain_slot
 from peercron.views.json_rows import upcoming_slot

@@ -22,9 +22,8 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore, with_header
 from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember, OpenSession
-from peercron.core.commands.merged_histories import RaiseGeneration
 from peercron.core.commands.shared_state import PutKey
-from peercron.core.commands.snapshot_restore import AdoptSnapshot
+from peercron.core.commands.snapshot_restore import AdoptSnapshot, RaiseGeneration
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.daemon.recovery.damaged_data import SKIPPED_GENERATIONS, advice_for

@@ -17,8 +17,7 @@ from peercron.core.commands.members import DrainMember, ExpireSession, Invite
 from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems
 from peercron.core.commands.runs import RunJob
 from peercron.core.feature_level import LEVEL
-from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import Check, CommandProbe, HealthReport
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.members import Role, Seat
 from peercron.core.model.policies import Concurrency, Overlap

@@ -13,8 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from peercron.core.model.containers import Container
-from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.task_kinds import CommandTask, Container
 from peercron.execution.host_processes import descendants, name_of, process_table
 from tests.execution.conftest import Harness
 

@@ -15,9 +15,8 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.model.containers import Engine, Pull
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import EnvEntry, Reference, SecretSource
+from peercron.core.model.task_kinds import Engine, EnvEntry, Pull, Reference, SecretSource
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.execution.host_processes import send_signal_to_all
 from tests.execution.conftest import is_dead

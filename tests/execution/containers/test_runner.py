@@ -9,8 +9,8 @@ import sys
 
 import pytest
 
-from peercron.core.model.containers import Engine as Wanted
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import Engine as Wanted
 from peercron.core.model.task_kinds import EnvEntry, SecretSource
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.execution import reasons

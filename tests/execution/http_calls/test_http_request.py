@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from peercron.core.model.task_kinds import HttpTask
-from peercron.execution.http_calls.http_bodies import KeptBody
+from peercron.execution.http_calls.http_expectations import KeptBody
 from peercron.execution.http_calls.http_request import Response, _read_response
 
 

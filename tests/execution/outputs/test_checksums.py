@@ -15,9 +15,8 @@ from peercron.execution.outputs.copies import OutputCopies, make_copy, read_copy
 from peercron.execution.outputs.output import Output, ends_at, shorten_tail
 from peercron.execution.outputs.pieces import Piece, read_pieces
 from peercron.execution.outputs.syncer import OutputSyncer
-from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.packing import pack
-from peercron.formats.outputs.pieces import TIME_RECORD
+from peercron.formats.outputs.pieces import TIME_RECORD, Incomplete, Loss
 from tests.polling import until
 
 TEXT = b"".join(b"line %d\n" % n for n in range(2_000))

@@ -7,7 +7,7 @@ import pytest
 from peercron.clock import ManualClock
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.execution.outputs import forwarder
-from peercron.execution.outputs.line_reader import LINE_BYTES_MAX, LINES_MAX
+from peercron.execution.outputs.forwarder import LINE_BYTES_MAX, LINES_MAX
 from peercron.execution.outputs.output import Output
 from peercron.system.telemetry.counters import LOG_DROPS
 from peercron.system.telemetry.job_lines import Origin

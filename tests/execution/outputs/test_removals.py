@@ -1,6 +1,6 @@
 """The record of removed outputs tells a silent attempt from one whose file is gone."""
 
-from peercron.execution.outputs.removals import JOBS_MAX, Removal, may_be_removed, read_removals, record_removals
+from peercron.execution.outputs.retention import JOBS_MAX, Removal, may_be_removed, read_removals, record_removals
 
 
 def test_only_attempts_of_the_same_job_up_to_the_newest_removed_one_are_in_doubt(tmp_path):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from peercron.execution.outputs.writer_status import WriterStatus, written_segments
+from peercron.execution.outputs.segments import WriterStatus, written_segments
 
 
 def test_the_status_shows_even_if_python_was_built_with_old_headers(tmp_path, monkeypatch):

@@ -7,8 +7,7 @@ from collections import Counter
 
 import pytest
 
-from peercron.core.model.health_checks import Check, EndpointProbe, Probe, ProcessProbe
-from peercron.core.model.health_results import CheckProgress
+from peercron.core.model.health_checks import Check, CheckProgress, EndpointProbe, Probe, ProcessProbe
 from peercron.execution.probes.limits import PROBES_AT_ONCE_MAX
 from peercron.execution.probes.schedule import ProbeSchedule, target
 from peercron.execution.probes.single_probe import Result

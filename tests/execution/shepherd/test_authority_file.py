@@ -9,8 +9,8 @@ import pytest
 import trustme
 
 from peercron.core.model.task_kinds import CommandTask
-from peercron.execution.shepherd import attempt_file
-from peercron.execution.shepherd.authority_file import read_authorities, write_authorities
+from peercron.execution.shepherd import attempt_files
+from peercron.execution.shepherd.attempt_files import read_authorities, write_authorities
 from tests.execution.conftest import Harness
 from tests.execution.guardian.guardian_in_manual_time import launch
 
@@ -67,7 +67,7 @@ def test_without_a_copy_the_job_starts_with_the_original(ca, monkeypatch, flaw):
     if flaw == "no file":
         ca.unlink()
     else:
-        monkeypatch.setattr(attempt_file, "PARENTS", [str(ca.parent / "missing")])
+        monkeypatch.setattr(attempt_files, "PARENTS", [str(ca.parent / "missing")])
     attempt = launch("k", variables={"PEERCRON_CACERT": str(ca)}, user="ann")
     read_authorities(attempt)
     write_authorities(attempt, str(ca.parent))

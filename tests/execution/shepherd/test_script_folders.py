@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from peercron.execution.shepherd import script_folders
-from peercron.execution.shepherd.script_folders import ScriptFolder, settle_left_folders
+from peercron.execution.shepherd import scripts
+from peercron.execution.shepherd.scripts import ScriptFolder, settle_left_folders
 
 SECONDS = count(1)
 
 
 @pytest.fixture(autouse=True)
 def parents(tmp_path, monkeypatch):
-    monkeypatch.setattr(script_folders, "PARENTS", (str(tmp_path / "missing"), str(tmp_path)))
+    monkeypatch.setattr(scripts, "PARENTS", (str(tmp_path / "missing"), str(tmp_path)))
 
 
 def started(job="a", size=None, records="r"):
@@ -48,14 +48,14 @@ def test_a_job_displaces_only_its_own_ended_attempts():
 
 
 def test_the_newest_folder_stays_whatever_its_size(tmp_path, monkeypatch):
-    monkeypatch.setattr(script_folders, "KEPT_BYTES_PER_JOB_MAX", 100)
+    monkeypatch.setattr(scripts, "KEPT_BYTES_PER_JOB_MAX", 100)
     folders = [kept(size=50) for _ in range(3)]
     assert set(tmp_path.iterdir()) == set(folders[1:])
     assert [kept(size=500)] == list(tmp_path.iterdir())
 
 
 def test_the_last_folder_of_a_job_goes_last(tmp_path, monkeypatch):
-    monkeypatch.setattr(script_folders, "KEPT_MAX", 3)
+    monkeypatch.setattr(scripts, "KEPT_MAX", 3)
     folders = [kept(job) for job in "abbc"]
     assert [each.exists() for each in folders] == [True, False, True, True]
     assert {kept("d"), *folders[2:]} == set(tmp_path.iterdir())

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import strategies as st
 
 from peercron.core import limits
-from peercron.core.model import containers, jobs, policies, task_kinds
 from peercron.core.model import health_checks as check
+from peercron.core.model import jobs, policies, task_kinds
 from peercron.core.model import triggers as model_triggers
 
 NAMES = st.from_regex(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,12}", fullmatch=True)
@@ -89,7 +89,7 @@ def command_tasks() -> st.SearchStrategy[task_kinds.CommandTask]:
 
 def container_tasks() -> st.SearchStrategy[task_kinds.CommandTask]:
     container = st.builds(
-        containers.Container,
+        task_kinds.Container,
         image=st.sampled_from(["app", "registry.example:5000/team/app:1.2", "app@sha256:" + "0" * 64]),
         command=st.lists(TEXTS, max_size=3).map(tuple),
         entrypoint=TEXTS,
@@ -98,8 +98,8 @@ def container_tasks() -> st.SearchStrategy[task_kinds.CommandTask]:
         user=st.sampled_from(["", "app", "1000:1000"]),
         workdir=st.sampled_from(["", "/work"]),
         init=st.booleans(),
-        pull=st.sampled_from(containers.Pull),
-        engine=st.sampled_from(containers.Engine),
+        pull=st.sampled_from(task_kinds.Pull),
+        engine=st.sampled_from(task_kinds.Engine),
     )
     memory = st.sampled_from([0, 1 << 29])
     return st.builds(task_kinds.CommandTask, env=environments(), memory_max_bytes=memory, container=container)

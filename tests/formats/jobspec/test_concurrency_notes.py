@@ -9,7 +9,7 @@ import pytest
 
 from peercron import Pool, job
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.rates import parse_rate
+from peercron.core.model.pools import parse_rate
 from peercron.formats.jobspec.commands import seed_command
 from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
 from peercron.formats.jobspec.parse import read_job

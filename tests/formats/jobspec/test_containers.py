@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.model.containers import Container
-from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.task_kinds import CommandTask, Container
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_job
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.resources import DeclaredPool
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.declared_pools import contradictions, split_pool

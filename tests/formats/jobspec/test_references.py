@@ -7,10 +7,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refused
 from peercron.core.commands.jobs import PutJob
 from peercron.errors import ConfigError
+from peercron.formats.jobspec.definition_notes import notes_on_secrets
 from peercron.formats.jobspec.parse import read_document
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_job
-from peercron.formats.jobspec.secret_notes import notes_on_secrets
 from peercron.overview.jobs.job_summaries import task_text
 
 HTTP = {

@@ -3,7 +3,7 @@
 import pytest
 
 from peercron.core.model.policies import ForEach, Mode
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_document, read_job
 from peercron.formats.jobspec.render import render_job

@@ -60,7 +60,6 @@ from peercron.core.commands.members import (
     SuspectSession,
     Uninvite,
 )
-from peercron.core.commands.merged_histories import RaiseGeneration, RecordSuccesses
 from peercron.core.commands.message_queues import (
     AckItems,
     CancelItem,
@@ -108,6 +107,8 @@ from peercron.core.commands.snapshot_restore import (
     AdoptSnapshot,
     BeginRestore,
     EndRuns,
+    RaiseGeneration,
+    RecordSuccesses,
     StageSnapshot,
     StageSuccesses,
     StopAwaitingWorkers,
@@ -123,8 +124,7 @@ from peercron.core.commands.workers import (
 from peercron.core.model import health_checks, job_file_uploads, jobs, policies, task_kinds, triggers
 from peercron.core.model.alerts import ChannelKind, ProblemKind, ProblemReport
 from peercron.core.model.application_jobs import Timing
-from peercron.core.model.containers import Container
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.job_statuses import JobStatus, Pause
 from peercron.core.model.joins import Pairing
@@ -132,12 +132,13 @@ from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.params import DeclaredParam
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.repairs import Success
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.secrets import Ciphertext
 from peercron.core.model.slice_mode import SliceEntry
+from peercron.core.model.task_kinds import Container
 from peercron.core.model.tokens import Scope
 from peercron.core.model.watched_files import FileIdentity
 from peercron.core.model.workers import Fault, FaultKind

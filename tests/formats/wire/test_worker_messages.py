@@ -11,13 +11,11 @@ from peercron.core.command_result import Done, Refusal, Refused
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import DrainMember, ExpireSession, StopSession
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, ExtendAttempt
-from peercron.core.model.containers import Container
-from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import Check, CommandProbe, HealthReport
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import ClassTask, CommandTask, EnvEntry, HttpTask, SecretSource, TcpTask
+from peercron.core.model.task_kinds import ClassTask, CommandTask, Container, EnvEntry, HttpTask, SecretSource, TcpTask
 from peercron.core.reconciler.assignments import Assignment, AttemptTerms
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.core.reconciler.lost_after import LostAfterRange

@@ -10,7 +10,7 @@ from peercron.core.model.namespaces import Namespace
 from peercron.core.model.tokens import Scope
 from peercron.errors import NoLeader
 from peercron.formats.api.frames import PATH, RequestFrame, Requests, Responses
-from peercron.http_api.auth.group_rights import GroupRights
+from peercron.http_api.auth.auth import GroupRights
 from tests.http_api.auth.test_reverse_proxies import BEARER, SIGN_IN, with_token
 from tests.proxy_secret import FROM_PROXY
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from peercron.core.apply.coordination import shared_state_history
+from peercron.core.apply.coordination import shared_state
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.shared_state import DeleteKey, PutKey
 from peercron.errors import Compacted
@@ -114,7 +114,7 @@ async def test_an_idle_stream_sends_its_position(site: Site, monkeypatch: pytest
 async def test_a_watch_from_a_dropped_index_gets_the_error_compacted(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(shared_state_history, "CHANGES_KEPT", 2)
+    monkeypatch.setattr(shared_state, "CHANGES_KEPT", 2)
     first = await put(site)
     async with watching_at(site) as stream:
         await stream.next()
@@ -213,7 +213,7 @@ def test_a_change_is_encoded_once_for_all_watchers() -> None:
 
 
 def test_the_feed_drops_the_changes_that_the_state_has_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shared_state_history, "CHANGES_KEPT", 10)
+    monkeypatch.setattr(shared_state, "CHANGES_KEPT", 10)
     monkeypatch.setattr(shared_state_feed, "_DROPPED_MIN", 4)
     state, feed = cluster("a"), StateFeed()
     for step in range(40):

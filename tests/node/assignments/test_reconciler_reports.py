@@ -18,7 +18,7 @@ from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Contend
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_UNSTARTED_MAX
 from peercron.core.model.policies import Guarantee, Mode
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import HttpTask
 from peercron.errors import NoLeader

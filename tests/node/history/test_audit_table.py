@@ -14,7 +14,7 @@ from peercron.core.model.event_log import END_OF_COMMAND, audit_event, is_about
 from peercron.core.model.history_rows import AuditEntry, Incident
 from peercron.core.model.rewinds import Rewind
 from peercron.core.row_copies import replace as copy_row
-from peercron.node.history import audit_table, audit_trimming, trimming
+from peercron.node.history import audit_table, trimming
 from peercron.node.history.audit_table import AuditBatch, AuditFilter, AuditGap, Deleted, audit_gaps, deleted, read_page
 from peercron.node.history.history_file import HistoryFile
 from peercron.node.history.queries import count_rows
@@ -86,7 +86,7 @@ def test_entries_of_a_false_future_get_the_time_of_the_rewind_once(tmp_path: Pat
 
 
 def test_entries_outlive_runs_until_their_own_limit(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr(audit_trimming, "ROWS_PER_TRIM_MAX", 3)
+    monkeypatch.setattr(trimming, "ROWS_PER_TRIM_MAX", 3)
     file = open_file(tmp_path, keep_ms=MINUTE, keep_audit_ms=10 * MINUTE)
     file.add_audit(AuditBatch([entry(n) for n in range(3, 21)], 2, 20, MONDAY))
     file.trim(MONDAY + 21 * MINUTE)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.node.history.unfinished_slots import unfinished_slots
+from peercron.node.history.slot_outcomes import unfinished_slots
 from tests.node.history.rows import MINUTE, MONDAY, open_file, row
 
 BY_HAND = {"run_id": "uid-a/m7", "manual": True}

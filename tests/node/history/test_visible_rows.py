@@ -11,9 +11,8 @@ import pytest
 from peercron.core.model.history_rows import Incident
 from peercron.node.history import queries
 from peercron.node.history.damage import damage_of
-from peercron.node.history.failed_slots import open_troubles
 from peercron.node.history.schema import PROMPT_MS
-from peercron.node.history.unfinished_slots import unfinished_slots
+from peercron.node.history.slot_outcomes import open_troubles, unfinished_slots
 from peercron.node.history.visible_rows import confine
 from tests.node.history.rows import MINUTE, MONDAY, open_file, row
 

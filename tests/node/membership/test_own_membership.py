@@ -27,7 +27,7 @@ from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node.data_dir.data_dir import SESSION_STEP, Identity
 from peercron.node.membership import own_membership
 from peercron.node.membership.inherited_drains import InheritedDrains
-from peercron.node.membership.member_data_dirs import incarnations
+from peercron.node.membership.membership import incarnations
 from peercron.node.membership.own_membership import OwnMembership
 from peercron.system.config.settings import load
 from peercron.system.service_steps import Action, ServiceStep, advised, change_setting, steps_of

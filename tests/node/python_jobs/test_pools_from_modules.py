@@ -8,7 +8,7 @@ from peercron.core.apply import apply
 from peercron.core.command_result import Done
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.pools import SetPool
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.resources import DeclaredPool
 from peercron.errors import Refused
 from peercron.execution.interfaces import ImportedModule

@@ -6,15 +6,13 @@ from types import SimpleNamespace
 from peercron.core.command_result import Done, Refusal
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import DrainMember
-from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import Check, CommandProbe, HealthReport
 from peercron.core.queries.runs import run_finder
 from peercron.core.queries.runs.lookups import find_run
 from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Checks, OutputPiece, UploadOutput
 from peercron.node.workers.connections import ServedWorker
-from peercron.node.workers.output_reads import OutputReads
-from peercron.node.workers.output_uploads import UPLOAD_S, UPLOADS_MAX, OutputUploads
+from peercron.node.workers.outputs import UPLOAD_S, UPLOADS_MAX, OutputReads, OutputUploads
 from tests.core.builders import cluster, done, finished, started
 from tests.core.fleet import add_fleet, end_patch, start_patch
 from tests.core.worker_builders import hosts, run_on_workers, with_workers

@@ -11,8 +11,7 @@ from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import ExpireSession, StopSession
 from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptStarted, ExtendAttempt
 from peercron.core.limits import CLOCK_BOUND_MS, OUTPUT_TAIL_BYTES_MAX, REASON_LENGTH_MAX, RESULT_BYTES_MAX
-from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, FileProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, FileProbe, HealthReport
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ProbeTrigger

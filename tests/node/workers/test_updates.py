@@ -10,7 +10,7 @@ from peercron.core.command_result import Done
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, CancelRun
 from peercron.core.model.policies import Guarantee, Keep, Retry
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.formats.api.credentials import ROOT, attempt_of_credential

@@ -21,9 +21,8 @@ from peercron.alerts.message import Message
 from peercron.alerts.smtp import Receipt
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.limits import RUNS_KEPT_PER_JOB
-from peercron.core.model.containers import Container
 from peercron.core.model.members import Role
-from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.task_kinds import CommandTask, Container
 from peercron.core.queries.runs.lookups import find_run
 from peercron.execution.outputs.output import text_tail
 from peercron.execution.process_attempts import file_stem

@@ -17,7 +17,7 @@ import pytest
 
 from peercron.clock import ManualClock
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES as SEGMENT
-from peercron.execution.outputs import line_reader
+from peercron.execution.outputs import forwarder
 from peercron.execution.outputs.copies import make_copy
 from peercron.execution.outputs.output import Output, split_tail
 from peercron.execution.outputs.segments import SegmentWriter, parse_name
@@ -244,8 +244,8 @@ def loses_a_byte_at_the_start_of_a_segment(patch):
 
 
 def forwards_across_a_gap(patch):
-    read = line_reader.read_piece
-    patch.setattr(line_reader, "read_piece", lambda path, at, *more: read(path, at, *more)._replace(offset=at))
+    read = forwarder.read_piece
+    patch.setattr(forwarder, "read_piece", lambda path, at, *more: read(path, at, *more)._replace(offset=at))
 
 
 @pytest.mark.parametrize(

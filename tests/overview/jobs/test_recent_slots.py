@@ -6,8 +6,8 @@ import pytest
 
 from peercron.core.commands.runs import AttemptStarted, CancelRun
 from peercron.core.model.policies import Overlap
-from peercron.overview.jobs import recent_slots as module
-from peercron.overview.jobs.recent_slots import recent_slots
+from peercron.overview.jobs import job_summaries as module
+from peercron.overview.jobs.job_summaries import recent_slots
 from peercron.views.json_rows import instant
 from tests.core.builders import NOW, SECOND, attempt_of, cluster, done, finished, fired, only_run, put
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from peercron.cli.jobs import jobs_toml
-from peercron.core.apply.jobs import file_links
+from peercron.core.apply.jobs import job_files
 from peercron.core.apply.slots import backfill_reviews
-from peercron.core.queries.jobs import deleted_jobs, file_pauses, former_owners, owners
+from peercron.core.queries.jobs import deleted_jobs, owners, statuses
 from peercron.core.queries.runs import params as run_params
 from peercron.core.queries.runs.lookups import entries_of
 from peercron.node.history import backfill_slots
@@ -23,13 +23,13 @@ MUTANTS = {
         deleted_jobs.can_return, lambda *args, **_: False, "a job returns with its past", scenes.a_prune_is_reverted
     ),
     "9: a pause outlasts its key": Mutant(
-        file_pauses.pause_after_file,
+        statuses.pause_after_file,
         lambda real, job, paused, *args: real(job, job.paused if paused is None else paused, *args),
         "plan shows each change",
         scenes.a_pause_is_reverted,
     ),
     "9: a file ends a pause by hand": Mutant(
-        file_pauses.is_paused_by_hand,
+        statuses.is_paused_by_hand,
         lambda *args: False,
         "plan shows each change",
         scenes.a_file_is_applied_during_an_emergency,
@@ -89,13 +89,13 @@ MUTANTS = {
         scenes.the_other_team_edits_its_export,
     ),
     "13: the cluster forgets the former owner of a file": Mutant(
-        file_links.store_file_links,
+        job_files.store_file_links,
         lambda *args: None,
         "a job that has left its file is named",
         scenes.a_renamed_owner_leaves_a_job_behind,
     ),
     "14: a file takes back a job that was copied": Mutant(
-        former_owners.former_owners,
+        owners.former_owners,
         lambda *args: set(),
         "a copied job stays with its new owner",
         scenes.the_other_team_copies_a_job,

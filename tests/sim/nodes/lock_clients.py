@@ -13,8 +13,7 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
 
-from peercron.client.background_retries import UnfinishedRequests
-from peercron.client.lock_holds import LockHold
+from peercron.client.lock_holds import LockHold, UnfinishedRequests
 from peercron.client.lock_options import LockOptions
 from peercron.client.session import RecentlyLost
 from peercron.core.commands.locks import AcquireLock, ReleaseLock

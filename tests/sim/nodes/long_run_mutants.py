@@ -11,7 +11,7 @@ from peercron.core.apply.members import member_sessions
 from peercron.core.apply.runs import disconnected_attempts
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
-from peercron.core.queries.attempts.disconnected_attempts import all_disconnected, is_disconnected
+from peercron.core.queries.attempts.uncertain_attempts import all_disconnected, is_disconnected
 from peercron.core.reconciler import assignments
 from peercron.execution.reconciler.attempt_extensions import AttemptExtensions
 from peercron.execution.reconciler.reconciler import Reconciler

@@ -9,7 +9,7 @@ from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.policies import Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.node.history.failed_slots import Usual
+from peercron.node.history.slot_outcomes import Usual
 from peercron.views.problems.activity_report import ReportLine, running_lines
 from peercron.views.problems.repairs import Look
 from peercron.views.runs.long_runs import LONG_FACTOR, LONG_MS_MIN, is_too_long, longest_running

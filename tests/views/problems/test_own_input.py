@@ -12,7 +12,7 @@ from peercron.core.model.triggers import EventTrigger, HookTrigger, ManualTrigge
 from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.flows.unfinished_flows import cause_of
 from peercron.core.queries.runs.history_rows import row_of_entry
-from peercron.node.history.unfinished_slots import Unfinished
+from peercron.node.history.slot_outcomes import Unfinished
 from peercron.views.runs.flows import flow_view
 from tests.core.apply.flows.test_unrepaired_flows import Shop
 from tests.core.builders import cluster, done, entries_of, finished, job, only_run, put

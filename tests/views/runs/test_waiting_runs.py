@@ -5,10 +5,10 @@ from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import CancelRun, RunJob
 from peercron.core.model.policies import Concurrency, ForEach, Mode, Overlap
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.resources import DeclaredPool
 from peercron.core.model.triggers import AtTrigger, ManualTrigger
-from peercron.overview.jobs.backlogs import backlog_of
+from peercron.overview.jobs.job_summaries import backlog_of
 from peercron.views.jobs.explain import WAITS_EXPLAINED, explain
 from peercron.views.jobs.schedule_simulator import simulate, simulated_cluster
 from peercron.views.json_rows import instant, run_view

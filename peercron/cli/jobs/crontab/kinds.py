@@ -13,8 +13,7 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import PurePath
 
-from peercron.cli.jobs.crontab.entries import FLAGS, Entry, read_lines
-from peercron.cli.jobs.crontab.known_words import PROGRAMS, USERS
+from peercron.cli.jobs.crontab.entries import FLAGS, PROGRAMS, USERS, Entry, read_lines
 
 #: The folders for user crontabs on Debian, SUSE, Red Hat, BSD and Alpine. Each file is named after its user.
 _SPOOLS = (

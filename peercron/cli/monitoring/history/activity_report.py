@@ -19,9 +19,8 @@ from peercron.errors import PeercronError
 from peercron.formats.api import routes
 from peercron.system.host.timezone import zone_of_host
 from peercron.units import counted
-from peercron.views.outcome_counts import ended_counts
 from peercron.views.problems.repair_texts import repair_text
-from peercron.views.repeat_texts import repeats_text
+from peercron.views.report_texts import ended_counts, repeats_text
 
 if TYPE_CHECKING:
     from peercron.formats.api.history import Report, ReportTrouble

@@ -6,7 +6,7 @@ from peercron.core.apply.administration.namespaces import drop_namespace
 from peercron.core.apply.alerts.edited_jobs import follow_former_steps
 from peercron.core.apply.alerts.problems import close_problem
 from peercron.core.apply.coordination.leases import drop_lease, end_lease
-from peercron.core.apply.coordination.shared_state_history import forget_changes
+from peercron.core.apply.coordination.shared_state import forget_changes
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.edited_jobs import note_steps_at_risk
 from peercron.core.apply.jobs.deleted_jobs import disown_deleted_jobs

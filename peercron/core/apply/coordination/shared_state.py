@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.apply.coordination.leases import ENDS, begin_lease, drop_lease, refusal_of_ttl
-from peercron.core.apply.coordination.shared_state_history import note_change
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.triggers.state_conditions import evaluate_conditions, run_if_now_true
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.copy_on_write_table import Table
-from peercron.core.limits import KEY_BYTES_MAX, KEYS_MAX, NAME_LENGTH_MAX, NUMBER_MAX, VALUE_BYTES_MAX
+from peercron.core.limits import (
+    CHANGE_BYTES_MIN,
+    CHANGES_KEPT,
+    CHANGES_KEPT_BYTES,
+    KEY_BYTES_MAX,
+    KEYS_MAX,
+    NAME_LENGTH_MAX,
+    NUMBER_MAX,
+    VALUE_BYTES_MAX,
+)
 from peercron.core.model.leases import Lease, LeaseKind
-from peercron.core.model.shared_state import Key
+from peercron.core.model.shared_state import Change, Key
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import is_expected
 from peercron.core.reasons import coded
@@ -131,3 +140,35 @@ def _refused_new(state: ClusterState, namespace: str, name: str) -> Refused | No
 def _conflict(index: int, name: str, present: Key | None) -> Refused:
     detail = coded("key_revision", name, present.revision) if present is not None else coded("key_missing", name)
     return Refused(index, Refusal.CONFLICT, detail)
+
+
+# The change history of the shared state. It is the same on all members, so a watcher can resume on any member.
+
+
+def note_change(state: ClusterState, namespace: str, key: str, value: bytes | None) -> None:
+    """Record that the current command has written the key, or deleted it (`value` None).
+
+    Drops the oldest changes if the history exceeds its limits.
+    """
+    state.notify("key", namespace, key)
+    if state.level not in rules.KEY_CHANGES:
+        return
+    change = Change(state.index, namespace, key, value)
+    state.changes[state.change_count] = change
+    state.change_count += 1
+    state.changes_bytes += size_of(change)
+    while len(state.changes) > CHANGES_KEPT or state.changes_bytes > CHANGES_KEPT_BYTES:
+        oldest = state.changes.pop(state.change_count - len(state.changes))
+        state.changes_bytes -= size_of(oldest)
+        state.changes_floor = oldest.revision
+
+
+def forget_changes(state: ClusterState) -> None:
+    """Drop the change history. A watcher that resumes from an older index must list the keys again."""
+    if state.level in rules.KEY_CHANGES:
+        state.changes, state.changes_bytes, state.changes_floor = {}, 0, state.index
+
+
+def size_of(change: Change) -> int:
+    """Return how many bytes the change counts toward the limit CHANGES_KEPT_BYTES."""
+    return CHANGE_BYTES_MIN + len(change.key) + len(change.value or b"")

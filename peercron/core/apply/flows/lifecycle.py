@@ -28,7 +28,7 @@ from peercron.core.queries.flows.packed_flows import (
     pack_flow,
     partial_flow_of_slot,
 )
-from peercron.core.queries.flows.taken_params import takers_of
+from peercron.core.queries.flows.signature_defaults import takers_of
 from peercron.core.queries.runs.lookups import find_run, live_runs
 from peercron.core.queries.runs.params import given_params, with_defaults_of_run
 from peercron.core.queries.slots.admission import can_give_way, is_under_way, waits_for_resume

@@ -20,10 +20,9 @@ from peercron.core.limits import (
     UNREPAIRED_FLOWS_PER_JOB_MAX,
     UNREPAIRED_RUNS_PER_STEP_MAX,
 )
-from peercron.core.model.flows import Flow, Step
+from peercron.core.model.flows import Flow, Step, UnrepairedFlow
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
-from peercron.core.model.unrepaired_flows import UnrepairedFlow
 from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.queries.flows.packed_flows import pack_flow, unpack_flow, with_current_keys
 from peercron.core.queries.flows.unrepaired_flows import (

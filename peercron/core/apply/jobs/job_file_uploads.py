@@ -6,8 +6,8 @@ A large file in one command would block every node for longer than the election 
 from __future__ import annotations
 
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.jobs.job_files import refusal_of_count, refusal_of_resource
 from peercron.core.apply.jobs.jobs import apply_file
-from peercron.core.apply.jobs.resources import refusal_of_count, refusal_of_resource
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs

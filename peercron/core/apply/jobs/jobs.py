@@ -20,7 +20,14 @@ from peercron.core.apply.flows.edited_jobs import note_steps_at_risk
 from peercron.core.apply.flows.lifecycle import flow_to_repeat, reopen_step
 from peercron.core.apply.jobs import revisions
 from peercron.core.apply.jobs.deleted_jobs import bring_back, keep_for_return, restore_job_order
-from peercron.core.apply.jobs.file_links import store_file_links, with_links_for_owner
+from peercron.core.apply.jobs.job_files import (
+    refusal_of_count,
+    refusal_of_resource,
+    store_file_links,
+    store_owners,
+    store_resources,
+    with_links_for_owner,
+)
 from peercron.core.apply.jobs.job_moves import (
     Moves,
     due_moves,
@@ -32,7 +39,6 @@ from peercron.core.apply.jobs.job_moves import (
 )
 from peercron.core.apply.jobs.jobs_by_topic import index_triggers, too_many_listeners, unindex_triggers
 from peercron.core.apply.jobs.part_limits import declare_part_limits, without_outdated_part_limit
-from peercron.core.apply.jobs.resources import refusal_of_count, refusal_of_resource, store_owners, store_resources
 from peercron.core.apply.jobs.run_params import follow_default_params
 from peercron.core.apply.jobs.signature_defaults import declare_parameters, without_outdated_signature
 from peercron.core.apply.members.health_results import drop_results_of_changed_checks, drop_results_of_job
@@ -78,12 +84,6 @@ from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.flows.part_plans import obstacle_to_retry
 from peercron.core.queries.jobs.application_jobs import is_application_job
 from peercron.core.queries.jobs.deleted_jobs import returning_job
-from peercron.core.queries.jobs.file_pauses import (
-    is_exported_as_paused_by_hand,
-    is_paused_by_hand,
-    pause_after_file,
-    present_pause,
-)
 from peercron.core.queries.jobs.namespace_jobs import enter_namespace, leave_namespace
 from peercron.core.queries.jobs.owners import (
     new_resource_owners,
@@ -93,7 +93,13 @@ from peercron.core.queries.jobs.owners import (
     pruning,
 )
 from peercron.core.queries.jobs.revisions import find_revision, restored_definition, revisions_of
-from peercron.core.queries.jobs.statuses import pause_after
+from peercron.core.queries.jobs.statuses import (
+    is_exported_as_paused_by_hand,
+    is_paused_by_hand,
+    pause_after,
+    pause_after_file,
+    present_pause,
+)
 from peercron.core.queries.locks import lock_of
 from peercron.core.queries.queues.calls import former_targets
 from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs
@@ -103,8 +109,7 @@ from peercron.core.queries.slots.rewinds import set_now_ms
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.validation.for_each import flaw_of_request
-from peercron.core.validation.job_moves import flaws_of_moves
-from peercron.core.validation.jobs import flaw
+from peercron.core.validation.jobs import flaw, flaws_of_moves
 from peercron.core.validation.params import flaw_of_run
 
 

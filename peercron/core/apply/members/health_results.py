@@ -11,8 +11,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.limits import HEALTH_DETAIL_LENGTH_MAX, HEALTH_REPORTS_MAX
-from peercron.core.model.health_checks import TRIGGER_CHECK
-from peercron.core.model.health_results import HealthReport, Opinion
+from peercron.core.model.health_checks import TRIGGER_CHECK, HealthReport, Opinion
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.queries.nodes.health_checks import health_problem, is_probed_by_members
 from peercron.core.queries.nodes.member_names_and_sessions import find_node, has_open_session, node_of

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from peercron.core import rules
 from peercron.core.apply.alerts.problems import forget_node
-from peercron.core.apply.coordination.shared_state_history import forget_changes
+from peercron.core.apply.coordination.shared_state import forget_changes
 from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.members.health_results import drop_results_about
 from peercron.core.apply.modes import slice_mode
@@ -17,8 +17,7 @@ from peercron.core.apply.workers.rows import return_name
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, RECOVERIES_KEPT, REMOVED_KEPT
 from peercron.core.model.members import VOTING, Configuration, Recovery, Seat
-from peercron.core.queries.attempts.disconnected_attempts import all_disconnected
-from peercron.core.queries.attempts.unknown_attempts import NOT_YET
+from peercron.core.queries.attempts.uncertain_attempts import NOT_YET, all_disconnected
 from peercron.core.reconciler.lost_after import lost_after_range
 from peercron.core.row_copies import replace
 

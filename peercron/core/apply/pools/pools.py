@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.pools.pool_rates import store_rate
+from peercron.core.apply.pools.pool_queues import store_rate
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.limits import POOLS_MAX
-from peercron.core.model.rates import NO_RATE, Rate, format_rate
+from peercron.core.model.pools import NO_RATE, Rate, format_rate
 from peercron.core.model.resources import DeclaredPool, resource_key
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence

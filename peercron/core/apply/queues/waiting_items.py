@@ -1,25 +1,36 @@
-"""Cancels and reschedules single items of a queue, as long as no receiver works on them."""
+"""Cancels, reschedules and moves the items of a queue, as long as no receiver works on them."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import islice
 
 from peercron.core import rules
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import withdraw_flow
 from peercron.core.apply.queues.call_results import keep_cancellation
-from peercron.core.apply.queues.message_queues import delay_of, delete_waiting_item, no_queue, notify_departure
+from peercron.core.apply.queues.message_queues import (
+    add_to_queue,
+    delay_of,
+    delete_waiting_item,
+    ensure_queue,
+    next_place,
+    no_queue,
+    notify_departure,
+    refused_queue,
+)
 from peercron.core.apply.queues.queue_deliveries import take_back_item
 from peercron.core.apply.runs.runs import advance, begin_waiting_flows, end, update_waiting_runs
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands.message_queues import CancelItem, RescheduleItem
-from peercron.core.limits import DELAY_MS_MAX, KEY_BYTES_MAX, NAME_LENGTH_MAX
+from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
+from peercron.core.commands.message_queues import CancelItem, MoveCalls, RescheduleItem
+from peercron.core.limits import DELAY_MS_MAX, KEY_BYTES_MAX, NAME_LENGTH_MAX, REPLAYED_MAX
 from peercron.core.model.flows import ALONE
+from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.queues.calls import CANCELLED
+from peercron.core.queries.queues.calls import CANCELLED, consumer_of, takes_items, target_of
 from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.queries.slots.rewinds import set_now_ms
 from peercron.core.reasons import coded
@@ -110,3 +121,45 @@ def _end_alone(state: ClusterState, run: Run) -> None:
     alone = replace(run, flow=ALONE) if withdraw_flow(state, run) else run
     end(state, alone, RunState.CANCELLED, coded("cancelled_on_request"))
     advance(state, run.job_uid)
+
+
+# Hands the calls of a queue that has no job any more to another job, such as that of the renamed function.
+
+
+@applies(MoveCalls)
+def move_calls(state: ClusterState, command: MoveCalls) -> Verdict:
+    """Move up to REPLAYED_MAX items to the end of the job's queue, with their ids and delays. Returns how many."""
+    key = f"{command.namespace}/{command.name}"
+    if key not in state.queues:
+        return no_queue(state, key[: 2 * NAME_LENGTH_MAX + 1])
+    job = state.jobs.get(state.job_uids.get(command.job_key, ""))
+    if job is None:
+        return refuse(state.index, Refusal.NOT_FOUND, "no_job", command.job_key[: 2 * NAME_LENGTH_MAX + 1])
+    if refused := _refusal(state, key, job):
+        return refused
+    index = queue_index(state, key)
+    moved = list(islice(index.items.values(), REPLAYED_MAX))
+    if not moved:
+        return Done(state.index, 0)
+    queue = ensure_queue(state, *job.definition.queue.split("/"))
+    for item in moved:
+        del index.items[item.id]
+        index.discard(item, state.now_ms)
+        callee = item.callee and target_of(job.definition)
+        add_to_queue(state, queue, replace(item, place=next_place(state), callee=callee))
+        state.notify("call", key, str(item.id))
+    if not index.items:
+        del state.items[key]
+    state.queues[key] = replace(state.queues[key], moved_to=queue.key)
+    state.touch_queue(command.namespace, command.name)
+    return Done(state.index, len(moved))
+
+
+def _refusal(state: ClusterState, key: str, job: Job) -> Refused | None:
+    if not takes_items(job):
+        return refuse(state.index, Refusal.INVALID, "job_takes_no_calls", job.key)
+    if (consumer := consumer_of(state, key)) is not None:
+        return refuse(state.index, Refusal.CONFLICT, "queue_has_job", key, consumer.key)
+    if in_flight := queue_index(state, key).in_flight:
+        return refuse(state.index, Refusal.CONFLICT, "queue_in_flight", key, in_flight)
+    return refused_queue(state, *job.definition.queue.split("/"))

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from peercron.core.apply.alerts.problems import close_problems
 from peercron.core.apply.alerts.unrepaired_flows import without_unrepaired
-from peercron.core.apply.coordination.shared_state_history import forget_changes
+from peercron.core.apply.coordination.shared_state import forget_changes
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.restores.lost_time import end_as_done
 from peercron.core.apply.restores.old_cluster_nodes import forget_former_holders
 from peercron.core.apply.runs.runs import advance
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands.merged_histories import RaiseGeneration, RecordSuccesses
+from peercron.core.commands.snapshot_restore import RaiseGeneration, RecordSuccesses
 from peercron.core.limits import GENERATION_MAX, GENERATION_SHIFT, OLD_SUCCESSES_MAX
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.repairs import work_key

@@ -23,8 +23,7 @@ from peercron.core.apply.coordination.locks import drop_waiters_of_member
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.members.raft_configuration import begin_generation, remember_names
-from peercron.core.apply.pools.pool_queues import rank_waiting_runs
-from peercron.core.apply.pools.pool_rates import keep_starts
+from peercron.core.apply.pools.pool_queues import keep_starts, rank_waiting_runs
 from peercron.core.apply.restores.awaited_workers import await_workers
 from peercron.core.apply.restores.lost_time import begin_lost_time
 from peercron.core.apply.restores.old_cluster_nodes import (
@@ -65,7 +64,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.alerts import OF_JOBS, OpenAlert
 from peercron.core.model.snapshot_restore import Stage
-from peercron.core.queries.attempts.disconnected_attempts import attempts_before_restore, inherited_tokens
+from peercron.core.queries.attempts.uncertain_attempts import attempts_before_restore, inherited_tokens
 from peercron.core.queries.runs.history_rows import moves_of_restore
 from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.reasons import coded

@@ -10,7 +10,7 @@ from peercron.core.model.application_jobs import Declaration
 from peercron.core.model.call_results import CallResult, Tries
 from peercron.core.model.deleted_jobs import DeletedJob
 from peercron.core.model.flows import Flow, Step
-from peercron.core.model.health_results import Opinion
+from peercron.core.model.health_checks import Opinion
 from peercron.core.model.incoming_payloads import PayloadUpload
 from peercron.core.model.job_file_uploads import StagedFile
 from peercron.core.model.jobs import Backlog, Cursor, FormerCalendars, Job

@@ -6,8 +6,7 @@ from collections.abc import Callable, Collection
 
 from peercron.core import rules
 from peercron.core.apply.pools.node_capacity_queues import stop_waiting, wait_for_room
-from peercron.core.apply.pools.pool_queues import join_pool_queue, leave_pool_queue
-from peercron.core.apply.pools.pool_rates import count_grant
+from peercron.core.apply.pools.pool_queues import count_grant, join_pool_queue, leave_pool_queue
 from peercron.core.apply.runs.job_locks import grant_job_lock, join_lock_queue, leave_lock_queue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job

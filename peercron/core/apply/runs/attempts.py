@@ -6,7 +6,7 @@ from peercron.core import rules
 from peercron.core.apply.alerts.pings import note_start
 from peercron.core.apply.coordination.locks import free_locks_of_attempt
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.pools.pool_rates import count_start
+from peercron.core.apply.pools.pool_queues import count_start
 from peercron.core.apply.queues.queue_item_runs import return_item_of_run
 from peercron.core.apply.runs.attempt_grants import record_step
 from peercron.core.apply.runs.runs import advance, end, settle_shard, take_turn, use_room

@@ -20,7 +20,7 @@ from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.placement.shard_actions import at_barrier, live_shards, needed_at_barrier, substitute_for
-from peercron.core.queries.attempts.disconnected_attempts import (
+from peercron.core.queries.attempts.uncertain_attempts import (
     disconnected_on,
     is_disconnected,
     is_of_old_cluster,

@@ -22,7 +22,7 @@ from peercron.core.model.runs import Run, RunState, Shard, ShardCounts
 from peercron.core.placement.eligibility import exclusion, is_candidate
 from peercron.core.placement.modes.parallel import absent_nodes, shard_members
 from peercron.core.placement.shard_actions import member_of_shard, shard_id
-from peercron.core.queries.attempts.late_results import is_shard_done
+from peercron.core.queries.attempts.uncertain_attempts import is_shard_done
 from peercron.core.queries.flows.part_plans import PartPlan
 from peercron.core.queries.jobs.revisions import number_for_run
 from peercron.core.queries.nodes.member_names_and_sessions import find_node

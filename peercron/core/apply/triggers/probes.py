@@ -7,13 +7,17 @@ says which.
 from __future__ import annotations
 
 from peercron.core.apply.triggers.events import run_on_event
-from peercron.core.apply.triggers.watched_files import run_on_file
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import FILE_FINGERPRINTS_MAX, FILE_OBSERVERS_MAX, SEEN_FILES_PER_JOB_MAX
 from peercron.core.model.health_checks import TRIGGER_CHECK, FileProbe
-from peercron.core.model.jobs import Job
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.policies import Losers, Mode, Overlap
+from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ProbeTrigger
-from peercron.core.model.watched_files import FileIdentity
+from peercron.core.model.watched_files import FileIdentity, SeenFile, is_same_file
 from peercron.core.placement.eligibility import may_probe
+from peercron.core.queries.nodes.member_names_and_sessions import node_of
+from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.reasons import coded
 
 
@@ -53,3 +57,47 @@ def _majority(state: ClusterState, job: Job) -> bool | None:
         if 2 * results.count(verdict) > len(probing):
             return verdict
     return None
+
+
+# Starts the job of a watched file: once, even if several nodes see the file in a folder that they share.
+
+
+def run_on_file(
+    state: ClusterState, job: Job, observer: str, path: str, identity: FileIdentity | None, *, has_appeared: bool
+) -> None:
+    """Run the job for a file that has appeared or disappeared on this node, unless it has run for that event.
+
+    A node reports each event once. So its second report of a file is a new event, such as a disk that is mounted again.
+    """
+    if identity is None or not identity.fingerprints or not _runs_once_per_file(job.definition):
+        _run(state, job, observer, path, has_appeared=has_appeared)
+        return
+    identity = FileIdentity(identity.fingerprints[:FILE_FINGERPRINTS_MAX], identity.disk)
+    seen = state.seen_files.get(job.uid, ())
+    known = next((each for each in reversed(seen) if is_same_file(each.identity, identity)), None)
+    if known is not None and observer not in known.observers:
+        # Remember the disk of the file server once it reports the file. A clone of the server has another disk, so the
+        # clone's copy then counts as a different file.
+        merged = FileIdentity(known.identity.fingerprints, known.identity.disk or identity.disk)
+        row = SeenFile(merged, (*known.observers, observer)[:FILE_OBSERVERS_MAX])
+    elif _run(state, job, observer, path, has_appeared=has_appeared):
+        row = SeenFile(identity, (observer,))
+    else:
+        return  # the report of the next node is another chance for this file
+    state.seen_files[job.uid] = (*[each for each in seen if each != known], row)[-SEEN_FILES_PER_JOB_MAX:]
+
+
+def _runs_once_per_file(definition: Definition) -> bool:
+    mode = definition.mode
+    runs_everywhere = mode is Mode.PARALLEL or (mode is Mode.CONTEND and definition.losers is Losers.WAIT)
+    return not runs_everywhere and (definition.flow.overlap or definition.overlap) is Overlap.FORBID
+
+
+def _run(state: ClusterState, job: Job, observer: str, path: str, *, has_appeared: bool) -> bool:
+    """Return whether the job has got a run. A pause or its overlap policy may skip it."""
+    node = node_of(state, observer).info.name
+    cause = coded("cause_file_appeared" if has_appeared else "cause_file_disappeared", path, node)
+    # In mode single, the job runs on the node that noticed the event. The other modes choose nodes as usual.
+    member = observer if job.definition.mode is Mode.SINGLE else ""
+    entry = find_entry(state, run_on_event(state, job, cause, (("path", path), ("node", node)), member=member))
+    return entry is None or entry.outcome is not RunState.SKIPPED

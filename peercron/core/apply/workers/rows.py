@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core import rules
-from peercron.core.apply.alerts.faulty_workers import note_faults
+from peercron.core.apply.alerts.worker_problems import note_faults
 from peercron.core.apply.members.health_results import drop_results_about
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX

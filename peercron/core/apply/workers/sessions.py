@@ -1,17 +1,25 @@
-"""Sessions of workers, and how workers join and are removed. Their attempts end as those of members do."""
+"""Sessions and reports of workers, and how workers join and are removed. Their attempts end as those of members do."""
 
 from __future__ import annotations
 
 from peercron.core import rules
-from peercron.core.apply.alerts.lost_workers import note_return, note_session_end, stop_missing
-from peercron.core.apply.declaration import applies
+from peercron.core.apply.alerts.worker_problems import note_return, note_session_end, stop_missing
+from peercron.core.apply.declaration import APPLY, applies
 from peercron.core.apply.members.health_results import drop_passing_results_of_member, drop_results_of_session
+from peercron.core.apply.runs.attempts import stale_attempt
 from peercron.core.apply.runs.disconnected_attempts import adopt, lose_or_disconnect
 from peercron.core.apply.runs.placement_history import note_ended, note_opened
 from peercron.core.apply.workers.rows import forget_if_gone, has_lost_name, rename_worker, store
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.workers import OpenWorkerSession, RemoveOfflineWorkers, RemoveWorker, SetFaults
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.workers import (
+    OpenWorkerSession,
+    RemoveOfflineWorkers,
+    RemoveWorker,
+    SetFaults,
+    WorkerReport,
+)
 from peercron.core.limits import (
     REASON_LENGTH_MAX,
     REMOVED_WORKERS_KEPT,
@@ -20,10 +28,13 @@ from peercron.core.limits import (
     WORKERS_MAX,
     WORKERS_REMOVED_AT_ONCE,
 )
+from peercron.core.model.runs import LIVE_ATTEMPT_STATES
 from peercron.core.model.tokens import DIGEST_BYTES, Token
 from peercron.core.model.workers import Worker
 from peercron.core.names import is_valid_worker_id
+from peercron.core.queries.nodes.member_names_and_sessions import has_open_session, name_of
 from peercron.core.queries.nodes.workers import worker_named, workers_of
+from peercron.core.queries.runs.counted_shards import find_for_report
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.validation.members import flaw_of_info
@@ -241,3 +252,24 @@ def _no_place(state: ClusterState, command: OpenWorkerSession, group: str) -> Re
     if is_new and len(state.workers) - frees_row >= WORKERS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_workers", WORKERS_MAX)
     return None
+
+
+# Reports of workers. A worker can report only about itself, and about the attempts of its open session.
+
+
+@applies(WorkerReport)
+def worker_report(state: ClusterState, command: WorkerReport) -> Verdict:
+    """Apply the report if the worker may make it."""
+    report, worker_id = command.report, command.worker
+    if worker_id not in state.workers or not has_open_session(state, worker_id, command.session):
+        name = name_of(state, worker_id)
+        return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, name)
+    if isinstance(report, ReportHealth):
+        return APPLY[ReportHealth](state, replace(report, observer=worker_id, session=command.session))
+    run = find_for_report(state, report.run_id)
+    attempt = next((each for each in run.attempts if each.token == report.token), None) if run is not None else None
+    if attempt is None or attempt.member != worker_id:
+        return stale_attempt(state, report.run_id, report.token)
+    if attempt.state in LIVE_ATTEMPT_STATES and attempt.session != command.session:  # it may run on a clone's original
+        return stale_attempt(state, report.run_id, report.token)
+    return APPLY[type(report)](state, report)

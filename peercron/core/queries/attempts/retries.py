@@ -17,8 +17,7 @@ from peercron.core.model.members import Member
 from peercron.core.model.policies import Backoff, ExitCodes, Guarantee, Retry, RetryOn
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.task_kinds import HttpTask
-from peercron.core.queries.attempts.disconnected_attempts import waits_for_workers
-from peercron.core.queries.attempts.unknown_attempts import unknown_attempts_end_ms
+from peercron.core.queries.attempts.uncertain_attempts import unknown_attempts_end_ms, waits_for_workers
 from peercron.core.reasons import coded
 
 FAILURES = frozenset({AttemptState.FAILED, AttemptState.TIMED_OUT})

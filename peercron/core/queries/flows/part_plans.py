@@ -18,7 +18,7 @@ from peercron.core.model.policies import ForEach
 from peercron.core.model.repairs import work_key
 from peercron.core.model.runs import Run, RunState, Shard
 from peercron.core.names import short_name
-from peercron.core.queries.attempts.late_results import is_shard_done
+from peercron.core.queries.attempts.uncertain_attempts import is_shard_done
 from peercron.core.queries.flows.jobs_of_flow import flow_before_step
 from peercron.core.queries.flows.step_results import EarlierResults, earlier_results
 from peercron.core.queries.runs.lookups import find_entry, kept_runs, live_runs, packed_runs_of

@@ -6,13 +6,12 @@ from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.flows import Flow, Step
+from peercron.core.model.flows import Flow, Step, UnrepairedFlow
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import JoinSlot
 from peercron.core.model.policies import Mode
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import RunState
-from peercron.core.model.unrepaired_flows import UnrepairedFlow
 from peercron.core.queries.flows.jobs_of_flow import has_left
 from peercron.core.queries.flows.joins import has_schedule
 from peercron.core.queries.flows.next_steps import origin

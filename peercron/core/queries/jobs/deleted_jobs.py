@@ -10,9 +10,8 @@ from peercron.core.limits import RETURN_MS_MAX
 from peercron.core.model.deleted_jobs import DeletedJob, return_key
 from peercron.core.model.jobs import Definition
 from peercron.core.model.one_off_jobs import is_one_off
-from peercron.core.model.script_names import without_script_name
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.model.task_kinds import ApplicationTask, ClassTask
+from peercron.core.model.task_kinds import ApplicationTask, ClassTask, without_script_name
 
 #: The owner of the jobs of `peercron.apscheduler`. In APScheduler, `add_job` after `remove_job` makes a new job.
 _APSCHEDULER: Final = "apscheduler"

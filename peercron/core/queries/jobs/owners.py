@@ -1,19 +1,20 @@
-"""Decides what a job file may do to the jobs and resources of other owners."""
+"""Decides what a job file may do to the jobs and resources of other owners, and which files have had a job."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from itertools import groupby
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.resources import NOUNS, Resource, resource_key
-from peercron.core.model.script_names import without_script_name
+from peercron.core.model.task_kinds import without_script_name
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.queries.jobs.deleted_jobs import returning_job
-from peercron.core.queries.jobs.file_pauses import pause_after_file, present_pause
 from peercron.core.queries.jobs.resources import owner_of, present_resource
+from peercron.core.queries.jobs.statuses import pause_after_file, present_pause
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.schedule.cron import unwrapped
@@ -132,3 +133,40 @@ def own_moves(state: ClusterState, command: ApplyJobs, wanted: Mapping[str, Defi
 
 def _job(state: ClusterState, key: str) -> Job | None:
     return state.jobs.get(state.job_uids.get(key, ""))
+
+
+# Reads from the revisions of a job which files have had it.
+
+
+def is_from_file(state: ClusterState, job: Job) -> bool:
+    """Return whether a file has had the job. A change by hand does not take it out of its file."""
+    return job.is_applied or any(each.is_applied for each in state.revisions.get(job.uid, ()))
+
+
+def former_owners(state: ClusterState, job: Job) -> set[str]:
+    """Return the owners that have lost the job, and whose files may still have it. "" is a file without an owner."""
+    revisions = state.revisions.get(job.uid, ())
+    owners = {each.definition.owner for each in revisions if each.definition.owner or each.is_applied}
+    return owners - {job.definition.owner, *job.released_by}
+
+
+def owned_since(state: ClusterState, job: Job) -> int:
+    """Return the index at which the job got its present owner, as far as its revisions are kept."""
+    since = job.revision
+    for each in reversed(state.revisions.get(job.uid, ())):
+        if each.definition.owner != job.definition.owner:
+            break
+        since = each.index
+    return since
+
+
+def has_come_back(state: ClusterState, job: Job) -> bool:
+    """Return whether the job has passed from its present owner to another owner, and back again."""
+    *earlier, owner = owners_in_turn(state, job)
+    return owner in earlier
+
+
+def owners_in_turn(state: ClusterState, job: Job) -> list[str]:
+    """Return the owners that the job has had, one for each handover. The present one is the last."""
+    owners = [*(each.definition.owner for each in state.revisions.get(job.uid, ())), job.definition.owner]
+    return [owner for owner, _ in groupby(owners)]

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.health_checks import Check, FileProbe
-from peercron.core.model.health_results import Opinion
+from peercron.core.model.health_checks import Check, FileProbe, Opinion
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.triggers import ProbeTrigger

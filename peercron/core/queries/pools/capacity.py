@@ -12,13 +12,12 @@ from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_RUNS_MAX, NODE_UNSTAR
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Guarantee
-from peercron.core.model.rates import format_rate
+from peercron.core.model.pools import format_rate
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.core.queries.locks import is_first_in_lock_queue, waiter_id_of
 from peercron.core.queries.nodes.member_names_and_sessions import find_node
-from peercron.core.queries.pools.queues import runs_ahead
-from peercron.core.queries.pools.rates import rate_use
+from peercron.core.queries.pools.queues import rate_use, runs_ahead
 from peercron.core.reasons import coded
 
 #: Key prefixes in `count_all`. A prefix plus a member's id counts the member's attempts that have not started: _CALLS

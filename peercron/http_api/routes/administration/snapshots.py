@@ -42,8 +42,7 @@ from peercron.node.restores.snapshot_restore import (
 from peercron.units import counted
 from peercron.views.json_rows import instant
 from peercron.views.problems.unreadable_secrets import note_on_secrets
-from peercron.views.restored_secrets import secret_changes
-from peercron.views.restored_tokens import token_notes
+from peercron.views.restores import secret_changes, token_notes
 from peercron.views.runs.disconnected_attempts import WORKERS_AWAITED, member_notes
 from peercron.views.teams.namespace_notes import notes_on_restore
 

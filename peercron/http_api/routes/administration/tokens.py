@@ -17,8 +17,7 @@ from peercron.formats.api import tokens as api
 from peercron.formats.api.credentials import digest_of, fresh_token, is_token, with_pin
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
-from peercron.http_api.auth.auth import bearer_token, is_root, personal_token, proxy_user
-from peercron.http_api.auth.group_rights import group_rights
+from peercron.http_api.auth.auth import bearer_token, group_rights, is_root, personal_token, proxy_user
 from peercron.http_api.endpoints import serves
 from peercron.http_api.interfaces import CERTIFICATES, CLOCK, node_of
 from peercron.http_api.parsing.request_parameters import fresh_state

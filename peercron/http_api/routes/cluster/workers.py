@@ -24,8 +24,7 @@ from peercron.http_api.auth.route_access import check_group
 from peercron.http_api.auth.visible_node import fresh_visible_state, visible_node
 from peercron.http_api.endpoints import serves, serves_response
 from peercron.http_api.interfaces import node_of
-from peercron.http_api.parsing.history_periods import now_ms
-from peercron.http_api.parsing.request_parameters import fresh_state
+from peercron.http_api.parsing.request_parameters import fresh_state, now_ms
 from peercron.http_api.responses.polled_results import polled_response, reused
 from peercron.http_api.responses.response import encoded_list
 from peercron.http_api.routes.cluster.members import find_member
@@ -33,7 +32,7 @@ from peercron.http_api.writes.commit import commit, was_committed_before
 from peercron.overview.hosts import hosts_overview
 from peercron.system.cooperative_iteration import filter_cooperatively
 from peercron.views.name_lists import first_names
-from peercron.views.name_pagination import page_of_names
+from peercron.views.pagination import page_of_names
 from peercron.views.workers.hosts import run_hosts
 from peercron.views.workers.workers import state_of, worker_summary, worker_view
 

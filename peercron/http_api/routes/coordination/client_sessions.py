@@ -14,7 +14,7 @@ from peercron.http_api.auth.route_access import label_of_namespaces
 from peercron.http_api.endpoints import Reply, serves
 from peercron.http_api.interfaces import node_of
 from peercron.http_api.requests import schedulers
-from peercron.http_api.server.shared_requests import HttpRequest
+from peercron.http_api.server.subrequests import HttpRequest
 from peercron.http_api.writes.commit import commit, was_committed_before
 from peercron.node.replication.commit import TIMEOUT_S
 

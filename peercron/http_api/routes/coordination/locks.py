@@ -41,7 +41,7 @@ from peercron.node.port import NodePort
 from peercron.node.replication.commit import TIMEOUT_S, propose
 from peercron.system.cooperative_iteration import list_cooperatively
 from peercron.views import json_rows
-from peercron.views.name_pagination import page_of_names
+from peercron.views.pagination import page_of_names
 from peercron.views.runs.waiting_runs import visible_claim
 
 

@@ -40,23 +40,23 @@ from peercron.http_api.auth.route_access import is_of_team
 from peercron.http_api.auth.visible_node import check_readable, visible_node
 from peercron.http_api.endpoints import Reply, serves
 from peercron.http_api.interfaces import QUEUE_WAITERS, node_of
-from peercron.http_api.parsing.history_periods import now_ms
 from peercron.http_api.parsing.preconditions import expected_revision, revision_to_delete
 from peercron.http_api.parsing.request_parameters import (
     fresh_state,
+    now_ms,
     path_key,
 )
 from peercron.http_api.requests import calls
 from peercron.http_api.requests.parameters import WAIT_MS_MAX
 from peercron.http_api.responses.response import revision_etag
-from peercron.http_api.server.shared_requests import HttpRequest
+from peercron.http_api.server.subrequests import HttpRequest
 from peercron.http_api.writes.commit import commit, was_committed_before
 from peercron.node.coordination.queue_waiters import ReceiveRequest, receive_items
 from peercron.node.replication.commit import TIMEOUT_S
 from peercron.system.cooperative_iteration import list_cooperatively
 from peercron.units import format_duration
 from peercron.views import json_rows
-from peercron.views.name_pagination import page_of_names
+from peercron.views.pagination import page_of_names
 from peercron.views.runs.waiting_runs import reason_of_groups, reason_of_items
 
 

@@ -28,8 +28,7 @@ from peercron.http_api.writes.commit import commit
 from peercron.node.coordination.shared_state_feed import is_json, value_view
 from peercron.system.cooperative_iteration import iterate_cooperatively
 from peercron.units import format_duration
-from peercron.views.name_pagination import page_of_sorted
-from peercron.views.sorted_key_names import names_after, sort_keys
+from peercron.views.pagination import names_after, page_of_sorted, sort_keys
 
 
 @serves(api.LIST_NAMESPACES)

@@ -19,7 +19,7 @@ from peercron.http_api.auth.route_access import is_of_team
 from peercron.http_api.endpoints import serves
 from peercron.http_api.parsing.request_parameters import fresh_state, own_key
 from peercron.http_api.requests import schedulers
-from peercron.http_api.server.shared_requests import HttpRequest
+from peercron.http_api.server.subrequests import HttpRequest
 from peercron.views.jobs.application_jobs import changes
 
 #: The owner of the jobs of `peercron.apscheduler`. The token of an application can replace no other job.

@@ -7,7 +7,7 @@ from aiohttp import web
 from peercron.formats.api import queues as api
 from peercron.http_api.endpoints import serves
 from peercron.http_api.requests import calls
-from peercron.http_api.server.shared_requests import HttpRequest
+from peercron.http_api.server.subrequests import HttpRequest
 
 
 @serves(api.GET_CALL)

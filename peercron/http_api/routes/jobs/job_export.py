@@ -12,9 +12,8 @@ from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Job
 from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.resources import Resource
-from peercron.core.queries.jobs.file_pauses import is_exported_as_paused_by_hand
 from peercron.core.queries.jobs.resources import all_resources
-from peercron.core.queries.jobs.statuses import is_done, pause_of
+from peercron.core.queries.jobs.statuses import is_done, is_exported_as_paused_by_hand, pause_of
 from peercron.core.schedule.slots import depends_on_uid
 from peercron.formats.api import jobs_toml as api
 from peercron.formats.api.jobs_toml import TOML

@@ -73,8 +73,8 @@ from peercron.previews.job_preview import notes_on_edit, preview
 from peercron.previews.job_users import notes_on_user
 from peercron.system.cooperative_iteration import filter_cooperatively, list_cooperatively
 from peercron.views import json_rows
-from peercron.views.job_pagination import is_uid, place_after, uids_in_order
 from peercron.views.jobs.explain import explain
+from peercron.views.pagination import is_uid, place_after, uids_in_order
 from peercron.views.runs.history import any_ledger_view, any_run_view
 from peercron.views.teams.namespace_notes import notes_on_move
 

@@ -7,7 +7,7 @@ from aiohttp import web
 from peercron.access.rights import Rights, sees_pool
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.pools import DeletePool, SetPool
-from peercron.core.model.rates import NO_RATE, format_rate, parse_rate
+from peercron.core.model.pools import NO_RATE, format_rate, parse_rate
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.queries.pools.capacity import pool_use

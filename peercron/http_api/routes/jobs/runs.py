@@ -15,8 +15,8 @@ from peercron.access.sight import sight_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import CancelRun, Checkpoint, ReportDefaults, RunJob
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.run_tokens import is_isolated
 from peercron.core.model.runs import Run, RunState
+from peercron.core.model.task_kinds import is_isolated
 from peercron.core.names import short_name
 from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.queries.flows.joins import job_of
@@ -34,10 +34,10 @@ from peercron.http_api.auth.auth import authenticate_attempt, catch_up_for_attem
 from peercron.http_api.auth.visible_node import fresh_visible_state, readable_key, visible_node
 from peercron.http_api.endpoints import serves, serves_response
 from peercron.http_api.interfaces import node_of
-from peercron.http_api.parsing.history_periods import now_ms
 from peercron.http_api.parsing.json_bodies import optional_json_body
 from peercron.http_api.parsing.request_parameters import (
     fresh_state,
+    now_ms,
 )
 from peercron.http_api.requests.body_fields import fields_of
 from peercron.http_api.responses.errors import BadRequest

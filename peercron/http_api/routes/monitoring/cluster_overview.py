@@ -14,7 +14,7 @@ from peercron.access.visible_events import last_events
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.attempts.disconnected_attempts import is_disconnected
+from peercron.core.queries.attempts.uncertain_attempts import is_disconnected
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.formats.api import overview as api
 from peercron.formats.api import problems as problems_api
@@ -23,8 +23,7 @@ from peercron.formats.api.field_types import millis
 from peercron.http_api.auth.visible_node import fresh_visible_state, visible_node
 from peercron.http_api.endpoints import serves, serves_response
 from peercron.http_api.interfaces import CLOCK
-from peercron.http_api.parsing.history_periods import now_ms, start_ms
-from peercron.http_api.parsing.request_parameters import fresh_state
+from peercron.http_api.parsing.request_parameters import fresh_state, now_ms, start_ms
 from peercron.http_api.responses.errors import BadRequest
 from peercron.http_api.responses.polled_results import current_problems, polled_response, reused, slow_run_ids
 from peercron.http_api.routes.coordination.locks import lock_view

@@ -22,9 +22,8 @@ from peercron.doctor.cluster.queues_and_locks import of_lock, of_queues
 from peercron.doctor.cluster.stalled_runs import of_stalled_run
 from peercron.doctor.cluster.workers import of_group
 from peercron.doctor.node.certificates import certificate_findings
-from peercron.doctor.node.channels import channel_findings
 from peercron.doctor.node.node import node_findings
-from peercron.doctor.node.secrets import secret_findings
+from peercron.doctor.node.secrets import channel_findings, secret_findings
 from peercron.formats.api import cluster as api
 from peercron.http_api.endpoints import serves
 from peercron.http_api.interfaces import BACKGROUND, CERTIFICATES, CLOCK, node_of

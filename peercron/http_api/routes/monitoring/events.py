@@ -24,8 +24,7 @@ from peercron.formats.json_encoding import encode_json
 from peercron.http_api.auth.rights import own_namespace, rights_of, visible_namespaces
 from peercron.http_api.endpoints import serves_response
 from peercron.http_api.interfaces import node_of
-from peercron.http_api.parsing.history_periods import start_ms
-from peercron.http_api.parsing.request_parameters import fresh_state
+from peercron.http_api.parsing.request_parameters import fresh_state, start_ms
 from peercron.http_api.responses.errors import BadRequest
 from peercron.http_api.responses.streaming import stream
 from peercron.node.history.audit_queries import Hole, OldEntries, find_holes, read_entries

@@ -28,9 +28,10 @@ from peercron.http_api.auth.rights import rights_of
 from peercron.http_api.auth.visible_node import fresh_visible_state, readable_key, visible_node
 from peercron.http_api.endpoints import serves, serves_response
 from peercron.http_api.interfaces import node_of
-from peercron.http_api.parsing.history_periods import now_ms, start_ms
 from peercron.http_api.parsing.request_parameters import (
     fresh_state,
+    now_ms,
+    start_ms,
 )
 from peercron.http_api.responses.errors import BadRequest
 from peercron.http_api.responses.response import encoded_list, encoded_response

@@ -16,9 +16,8 @@ from peercron.http_api.auth.auth import forwarded_credentials
 from peercron.http_api.auth.rights import visible_namespaces
 from peercron.http_api.endpoints import serves
 from peercron.http_api.interfaces import BACKGROUND, CERTIFICATES, PEERS, node_of
-from peercron.http_api.parsing.history_periods import start_ms
 from peercron.http_api.parsing.output_readers import reader_of
-from peercron.http_api.parsing.request_parameters import fresh_state
+from peercron.http_api.parsing.request_parameters import fresh_state, start_ms
 from peercron.http_api.responses.errors import BadRequest
 from peercron.node.history.history_queries import former_job_keys
 from peercron.node.outgoing.outgoing_session import url_of

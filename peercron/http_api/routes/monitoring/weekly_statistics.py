@@ -11,7 +11,7 @@ from peercron.errors import JobNotFound
 from peercron.formats.api import history as api
 from peercron.http_api.auth.visible_node import fresh_visible_state, visible_node
 from peercron.http_api.endpoints import serves
-from peercron.http_api.parsing.history_periods import now_ms, start_ms
+from peercron.http_api.parsing.request_parameters import now_ms, start_ms
 from peercron.http_api.routes.jobs.jobs import job_key
 from peercron.node.history.durations import Durations, Step, durations_of_job
 from peercron.node.history.history_queries import missing

@@ -14,7 +14,7 @@ import sqlite3
 from contextlib import suppress
 from functools import partial
 
-from peercron.core.commands.merged_histories import RaiseGeneration
+from peercron.core.commands.snapshot_restore import RaiseGeneration
 from peercron.core.model.members import Member
 from peercron.errors import ProposalError, Refused
 from peercron.formats.api.history import ROWS_PER_COPY_MAX

@@ -7,9 +7,8 @@ from hashlib import blake2b
 import pytest
 
 from peercron.core.apply import apply_proposal
-from peercron.core.apply.administration import audit_details
-from peercron.core.apply.administration.audit import change_of
-from peercron.core.apply.administration.audit_details import changes_of_other_jobs
+from peercron.core.apply.administration import audit as audit_details
+from peercron.core.apply.administration.audit import change_of, changes_of_other_jobs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command, Proposal

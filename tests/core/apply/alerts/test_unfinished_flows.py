@@ -12,7 +12,7 @@ from peercron.core.model.triggers import CronTrigger, EventTrigger, EveryTrigger
 from peercron.core.queries.flows.unfinished_flows import cause_of
 from peercron.core.queries.runs.history_rows import row_of_entry
 from peercron.core.queries.runs.lookups import entries_of
-from peercron.node.history.unfinished_slots import Unfinished
+from peercron.node.history.slot_outcomes import Unfinished
 from peercron.views.problems.unfinished_flows import unfinished_problems
 from tests.core.apply.alerts.watched_cluster import SUCCEEDED, WatchedCluster
 from tests.core.builders import HOUR, NOW, job

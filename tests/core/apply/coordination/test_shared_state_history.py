@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.apply.coordination import shared_state_history
+from peercron.core.apply.coordination import shared_state
 from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.leases import ExpireLease
@@ -47,7 +47,7 @@ def test_a_refused_write_is_not_a_change() -> None:
 
 
 def test_the_number_of_changes_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shared_state_history, "CHANGES_KEPT", 2)
+    monkeypatch.setattr(shared_state, "CHANGES_KEPT", 2)
     state = cluster("a")
     written = [put(state) for _ in range(5)]
     assert [change.revision for change in kept(state)] == written[3:]
@@ -55,17 +55,17 @@ def test_the_number_of_changes_is_limited(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 def test_the_size_of_the_changes_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shared_state_history, "CHANGES_KEPT_BYTES", 1_000)
+    monkeypatch.setattr(shared_state, "CHANGES_KEPT_BYTES", 1_000)
     state = cluster("a")
     written = [put(state, value=bytes(300)) for _ in range(5)]
     assert [change.revision for change in kept(state)] == written[3:]
-    assert state.changes_bytes == sum(map(shared_state_history.size_of, kept(state))) <= 1_000
+    assert state.changes_bytes == sum(map(shared_state.size_of, kept(state))) <= 1_000
 
 
 def test_changes_that_just_fit_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     state = cluster("a")
     put(state)
-    monkeypatch.setattr(shared_state_history, "CHANGES_KEPT_BYTES", 2 * state.changes_bytes)
+    monkeypatch.setattr(shared_state, "CHANGES_KEPT_BYTES", 2 * state.changes_bytes)
     put(state)
     assert len(kept(state)) == 2
     put(state)

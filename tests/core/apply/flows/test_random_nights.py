@@ -25,7 +25,7 @@ from peercron.core.planner import joins as join_planner
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.flows.unfinished_flows import Cause
 from peercron.core.reasons import words
-from peercron.node.history import unfinished_slots
+from peercron.node.history import slot_outcomes
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, name_of, scheduled, step
 from tests.core.builders import HOUR
 from tests.core.invariants import violations
@@ -390,12 +390,12 @@ BROKEN = {
     ),
     "a repair repeats no success": (runs, "success_of", lambda _: lambda *_: "", "ran twice"),
     "the report lists skipped steps": (
-        unfinished_slots,
+        slot_outcomes,
         "cause_of",
         lambda _: lambda _: Cause.NOT_DUE,
         "lacks night|never ran",
     ),
-    "only a user stops a night": (unfinished_slots, "cause_of", lambda _: lambda _: Cause.STOPPED, "lacks night"),
+    "only a user stops a night": (slot_outcomes, "cause_of", lambda _: lambda _: Cause.STOPPED, "lacks night"),
 }
 
 

@@ -15,9 +15,9 @@ from peercron.core.apply.triggers import incoming_payloads
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.external_triggers import CallHook, EmitEvent
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob
-from peercron.core.commands.merged_histories import RecordSuccesses
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.runs import Backfill, CancelFlow, CancelRun, DismissFlow, RetryFlow, RunJob
+from peercron.core.commands.snapshot_restore import RecordSuccesses
 from peercron.core.limits import FLOWS_KEPT_PER_JOB, RUNS_KEPT_PER_JOB, UNREPAIRED_RUNS_PER_STEP_MAX
 from peercron.core.model.alerts import ChannelKind, ProblemKind
 from peercron.core.model.flows import Step

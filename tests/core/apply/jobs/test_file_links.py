@@ -6,7 +6,7 @@ import pytest
 
 from peercron.core.commands.jobs import ApplyJobs, PutJob
 from peercron.core.limits import LINKED_OWNERS_MAX
-from peercron.core.queries.jobs.former_owners import (
+from peercron.core.queries.jobs.owners import (
     former_owners,
     has_come_back,
     is_from_file,

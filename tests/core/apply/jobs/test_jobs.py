@@ -21,7 +21,7 @@ from peercron.core.model.task_kinds import CommandTask, EnvEntry, HttpTask, Secr
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
 from peercron.core.queries.runs.lookups import entries_of, find_entry
 from peercron.core.reasons import words
-from peercron.views.job_pagination import uids_in_order
+from peercron.views.pagination import uids_in_order
 from tests.core.builders import (
     HOUR,
     NOW,

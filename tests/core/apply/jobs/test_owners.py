@@ -14,7 +14,7 @@ from peercron.core.model.job_statuses import JobStatus, Pause
 from peercron.core.model.jobs import Definition
 from peercron.core.model.resources import DeclaredPool
 from peercron.core.model.task_kinds import CommandTask
-from peercron.core.queries.jobs.file_pauses import present_pause
+from peercron.core.queries.jobs.statuses import present_pause
 from peercron.core.row_copies import replace
 from tests.core.builders import (
     HOUR,

@@ -19,8 +19,14 @@ from peercron.core.commands.jobs import DeleteJob, PutJob
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.limits import CHECKED_JOBS_MAX
 from peercron.core.model.event_log import EventLog
-from peercron.core.model.health_checks import Check, CommandProbe, EndpointProbe
-from peercron.core.model.health_results import CheckProgress, HealthReport, after_result
+from peercron.core.model.health_checks import (
+    Check,
+    CheckProgress,
+    CommandProbe,
+    EndpointProbe,
+    HealthReport,
+    after_result,
+)
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.placement_history import Wellness
 from peercron.core.planner.planner import Planner

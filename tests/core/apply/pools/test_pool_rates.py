@@ -12,10 +12,10 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.model.policies import Guarantee, Retry
-from peercron.core.model.rates import NO_RATE, Rate, format_rate, parse_rate
+from peercron.core.model.pools import NO_RATE, Rate, format_rate, parse_rate
 from peercron.core.model.runs import AttemptState
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.pools.rates import next_start_ms, rate_use
+from peercron.core.queries.pools.queues import next_start_ms, rate_use
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
 from tests.core.builders import (

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.apply.queues import moved_calls
+from peercron.core.apply.queues import waiting_items
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.message_queues import MoveCalls, PutItem, ReceiveItems, TakeItem
 from peercron.core.reasons import words
@@ -17,7 +17,7 @@ MOVE = MoveCalls("default", "old", QUEUE)
 
 
 def test_calls_move_in_batches_with_their_ids_and_delays_and_then_run(monkeypatch):
-    monkeypatch.setattr(moved_calls, "REPLAYED_MAX", 2)
+    monkeypatch.setattr(waiting_items, "REPLAYED_MAX", 2)
     state = cluster_with()
     ids = [done(state, replace(OLD, delay_ms=delay_ms)).value for delay_ms in (0, 5_000, 0)]
     before = dict(state.items["default/old"])

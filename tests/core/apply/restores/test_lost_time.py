@@ -12,9 +12,8 @@ from peercron.core.apply.restores.lost_time import go_on_after_lost_time
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import PutJob
-from peercron.core.commands.merged_histories import RecordSuccesses
 from peercron.core.commands.runs import RunJob
-from peercron.core.commands.snapshot_restore import AbandonRestore, StageSuccesses
+from peercron.core.commands.snapshot_restore import AbandonRestore, RecordSuccesses, StageSuccesses
 from peercron.core.limits import OLD_SUCCESSES_MAX
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.policies import Guarantee

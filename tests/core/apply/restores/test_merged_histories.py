@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from peercron.core.apply.members.raft_configuration import begin_generation
 from peercron.core.command_result import Refusal
-from peercron.core.commands.merged_histories import RaiseGeneration, RecordSuccesses
 from peercron.core.commands.runs import RunJob
+from peercron.core.commands.snapshot_restore import RaiseGeneration, RecordSuccesses
 from peercron.core.limits import GENERATION_MAX, GENERATION_SHIFT, OLD_SUCCESSES_MAX
 from peercron.core.model.repairs import Success
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.attempts.disconnected_attempts import is_of_old_cluster
+from peercron.core.queries.attempts.uncertain_attempts import is_of_old_cluster
 from tests.core.builders import attempt_of, cluster, done, finished, only_run, put, refused
 
 

@@ -14,7 +14,7 @@ from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import TOKENS_MAX
 from peercron.core.model.tokens import Scope, Token
-from peercron.views.restored_tokens import token_notes
+from peercron.views.restores import token_notes
 from tests.core.apply.restores.test_snapshot_restore import restored
 from tests.core.builders import done, info
 

@@ -42,7 +42,7 @@ from peercron.core.model.runs import LIVE_RUN_STATES, AttemptState, RunState
 from peercron.core.model.shared_state import KeyOrder
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.attempts.disconnected_attempts import all_disconnected, attempts_before_restore
+from peercron.core.queries.attempts.uncertain_attempts import all_disconnected, attempts_before_restore
 from peercron.core.queries.slots.lost_time import starts_at_most_once
 from peercron.core.reasons import coded
 from peercron.views.json_rows import run_view

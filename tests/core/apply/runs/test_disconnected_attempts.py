@@ -23,7 +23,7 @@ from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.placement.shard_actions import GIVEN_UP
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.attempts.disconnected_attempts import all_disconnected, is_disconnected, moves_at_ms
+from peercron.core.queries.attempts.uncertain_attempts import all_disconnected, is_disconnected, moves_at_ms
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.reasons import code_of
 from peercron.core.reconciler.assignments import assignments

@@ -12,8 +12,7 @@ from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.runs import AttemptFinished, CancelRun, PlaceRun, RunJob
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX, REASON_LENGTH_MAX, RUNS_KEPT_PER_JOB
-from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import Check, CommandProbe, HealthReport
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState, LedgerEntry, Run, RunState
 from peercron.core.placement.shard_actions import live_shards

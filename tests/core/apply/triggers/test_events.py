@@ -16,8 +16,7 @@ from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems, ReplayItems
 from peercron.core.commands.runs import PlaceRun
-from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, EndpointProbe, FileProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, EndpointProbe, FileProbe, HealthReport
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState

@@ -12,8 +12,7 @@ from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.workers import WorkerReport
 from peercron.core.limits import FILE_FINGERPRINTS_MAX, FILE_OBSERVERS_MAX, SEEN_FILES_PER_JOB_MAX
-from peercron.core.model.health_checks import TRIGGER_CHECK, Check, FileProbe
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import TRIGGER_CHECK, Check, FileProbe, HealthReport
 from peercron.core.model.jobs import FlowPolicy
 from peercron.core.model.policies import Losers, Mode, Overlap
 from peercron.core.model.triggers import ProbeTrigger

@@ -18,7 +18,7 @@ from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.commands.workers import RemoveWorker, WorkerReport
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.event_log import EventLog
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope

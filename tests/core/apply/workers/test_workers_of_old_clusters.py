@@ -15,7 +15,7 @@ from peercron.core.commands.snapshot_restore import StopAwaitingWorkers
 from peercron.core.commands.workers import RemoveWorker
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.attempts.disconnected_attempts import all_disconnected, attempts_before_restore
+from peercron.core.queries.attempts.uncertain_attempts import all_disconnected, attempts_before_restore
 from tests.core.apply.restores.test_snapshot_restore import restored, running
 from tests.core.apply.workers.test_sessions_of_workers import long_run
 from tests.core.builders import attempt_of, cluster, done, info, only_run

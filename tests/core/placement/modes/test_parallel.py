@@ -13,8 +13,7 @@ from peercron.core.commands.jobs import DeleteJob, PutJob
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.commands.runs import AttemptReady, CancelRun, PlaceRun, RunJob
 from peercron.core.limits import BARRIER_MS_MAX
-from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.health_results import Opinion
+from peercron.core.model.health_checks import Check, CommandProbe, Opinion
 from peercron.core.model.policies import Backoff, Concurrency, Guarantee, Mode, Overlap, Quorum, Retry, RetryOn
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.snapshot_restore import Stage

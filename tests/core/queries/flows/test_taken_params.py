@@ -6,7 +6,7 @@ from peercron.core.commands.runs import RetryFlow, RunJob
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.flows.taken_params import taken_names, takers_of
+from peercron.core.queries.flows.signature_defaults import taken_names, takers_of
 from peercron.core.row_copies import replace
 from tests.core.builders import cluster, done, finished, only_run, place, put
 

@@ -6,8 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.model.health_checks import Check, CommandProbe, EndpointProbe
-from peercron.core.model.health_results import Opinion
+from peercron.core.model.health_checks import Check, CommandProbe, EndpointProbe, Opinion
 from peercron.core.queries.nodes.health_checks import check_problem, failures_needed, health_problem, results_of
 from peercron.core.reasons import words
 from tests.core.builders import NOW, cluster, put

@@ -14,7 +14,7 @@ import pytest
 
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.limits import PAYLOAD_BYTES_MAX
-from peercron.core.model.health_results import HealthReport
+from peercron.core.model.health_checks import HealthReport
 from peercron.core.model.policies import Overlap
 from peercron.core.model.triggers import EventTrigger, HookTrigger, QueueTrigger
 from peercron.previews.job_preview import notes

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.model.containers import Container
-from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task, TcpTask
+from peercron.core.model.task_kinds import ClassTask, CommandTask, Container, HttpTask, Task, TcpTask
 from peercron.overview.jobs import jobs_by_namespace
 from peercron.overview.jobs.job_summaries import TASK_CHARACTERS_MAX, task_text
 from tests.http_api.conftest import Site

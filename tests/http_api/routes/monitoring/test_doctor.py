@@ -14,7 +14,7 @@ from peercron.core.commands.runs import PlaceRun, RunJob
 from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.doctor.cluster import stalled_runs
-from peercron.doctor.node import disk as disk_findings
+from peercron.doctor.node import host as disk_findings
 from peercron.doctor.node import node as node_findings
 from peercron.http_api.routes.monitoring import doctor
 from peercron.http_api.routes.monitoring.doctor import FINDINGS_PER_CHECK

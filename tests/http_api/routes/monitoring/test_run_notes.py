@@ -68,7 +68,7 @@ async def test_the_note_of_a_shard_is_that_of_its_run(site):
 
 
 async def test_all_notes_are_counted_if_some_jobs_are_not_named(site, monkeypatch):
-    monkeypatch.setattr("peercron.overview.activity.run_notes.NOTES_NAMED", 2)
+    monkeypatch.setattr("peercron.overview.activity.remarkable_runs.NOTES_NAMED", 2)
     for name in "abc":
         await site.put_job(name)
         await end(site, name, KILLED)

@@ -13,7 +13,7 @@ from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptStarted
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee
-from peercron.core.model.rates import NO_RATE, Rate
+from peercron.core.model.pools import NO_RATE, Rate
 from peercron.core.model.runs import Run
 
 #: A lock, and the value of `lock_per` or None.

@@ -9,12 +9,12 @@ from functools import partial
 from typing import Any
 from unittest.mock import patch
 
-from peercron.core.apply.pools.pool_rates import count_grant, count_start, store_rate
+from peercron.core.apply.pools.pool_queues import count_grant, count_start, store_rate
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import AttemptStarted
 from peercron.core.model.message_queues import QueueIndex
 from peercron.core.model.parts import with_part_result
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.runs import Run
 from peercron.core.placement.modes import queue
 from peercron.core.planner.pools import PoolPlanner

@@ -12,7 +12,7 @@ from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptStarted, Backfill, RetryFlow, RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Concurrency, Guarantee, Overlap
-from peercron.core.model.rates import Rate
+from peercron.core.model.pools import Rate
 from peercron.core.model.triggers import ManualTrigger
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.control.part_watch import CONVERT, LIST

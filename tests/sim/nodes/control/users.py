@@ -15,7 +15,7 @@ from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import Backfill, CancelRun, RetryFlow, RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Concurrency, ForEach, Guarantee, MaxFailures, Mode, Overlap, Require, Retry
-from peercron.core.model.rates import NO_RATE, Rate
+from peercron.core.model.pools import NO_RATE, Rate
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.flows.packed_flows import flows_of

@@ -12,7 +12,7 @@ from peercron.core.commands.runs import RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.node.restores.snapshot_restore import restore_snapshot
-from peercron.worker.voter_addresses import VoterAddresses
+from peercron.worker.voter_search import VoterAddresses
 from tests.sim.nodes.clients import put_job, write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 from tests.sim.nodes.modes.jobs import NEVER_OF_TERM, chance

@@ -9,7 +9,7 @@ from typing import Any
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import ConfirmDown
 from peercron.core.commands.workers import RemoveWorker
-from peercron.core.queries.attempts.disconnected_attempts import all_disconnected
+from peercron.core.queries.attempts.uncertain_attempts import all_disconnected
 from peercron.errors import PeercronError, Refused
 from peercron.node import NodeApi
 from peercron.node.replication.commit import TIMEOUT_S

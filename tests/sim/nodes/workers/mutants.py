@@ -9,7 +9,7 @@ from typing import Any
 from unittest.mock import patch
 
 from peercron.core.apply.workers import sessions
-from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
+from peercron.core.queries.attempts.uncertain_attempts import disconnected_on
 from peercron.errors import ProposalError
 from peercron.execution.reconciler.reconciler import REPORT_TIMEOUT_S, Reconciler
 from peercron.node.workers import admission
