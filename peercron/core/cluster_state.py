@@ -226,7 +226,7 @@ class ClusterState:
     answers_floor: int = since(2, default=0)
     #: SHA-256 of an access token -> its name, scopes and lifetime. Empty: requests need no token.
     tokens: dict[bytes, Token] = since(2, default_factory=dict)
-    #: Run id -> payload of the webhook call that started it, in order of the runs; see `apply.triggers.incoming_payloads`.
+    #: Run id -> payload of the webhook call that started it, in order of the runs; see `incoming_payloads`.
     payloads: dict[str, Payload] = since(3, default_factory=Table)
     #: Id -> payload that is still being uploaded.
     payload_uploads: dict[int, PayloadUpload] = since(3, default_factory=dict)
@@ -315,7 +315,7 @@ class ClusterState:
     #: While the cluster waits for its workers after a recovery or a restore: how long one that has returned may need to
     #: end its attempts. 0: the cluster does not wait. See `apply.restores.awaited_workers`.
     awaited_grace_ms: int = since(5, default=0)
-    #: Token -> session, of the attempts that the last restore has left disconnected. See `apply.restores.old_cluster_nodes`.
+    #: Token -> session, of the attempts that the last restore has left disconnected. See `old_cluster_nodes`.
     restored_attempts: dict[int, int] = since(5, default_factory=dict)
     #: As `Job.pause_set_ms`, for the pause of all schedules.
     pause_set_ms: int = since(6, default=0)

@@ -44,13 +44,18 @@ LIMITS: dict[ModuleType, dict[str, float]] = {
     },
     jobs: {"POLL_S": 20.0, "PAGE": 1_000},
     leases: {"RENEW_SHARE": 1 / 3, "RETRY_SHARE": 0.05, "SLEEP_S_MAX": 1.0},
-    lock_holds: {"WAIT_S_MAX": 600.0, "ASK_AGAIN_S": 15.0, "PAUSE_S": 0.1},
+    lock_holds: {
+        "WAIT_S_MAX": 600.0,
+        "ASK_AGAIN_S": 15.0,
+        "PAUSE_S": 0.1,
+        "RETRY_PAUSE_S": 0.5,
+        "CLOSE_TIMEOUT_S": 0.5,
+    },
     queues: {"WAIT_S": 20.0, "PAUSE_S": 0.2, "STALE_SHARE": 0.2, "REASON_LENGTH_MAX": 200},
     request_encoding: {"DEPTH_MAX": 100},
     errors: {"STREAM_SILENCE_S": 15.0},
     session: {"TTLS_MAX": 2.0, "DELAY_S": 2.0},
     state: {"PAGE": 1_000},
-    lock_holds: {"RETRY_PAUSE_S": 0.5, "CLOSE_TIMEOUT_S": 0.5},
 }
 
 

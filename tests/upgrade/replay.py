@@ -23,18 +23,26 @@ from tests.upgrade.fingerprints import Fingerprints, described
 Steps = Sequence[tuple[Any, ...]]
 Limits = Sequence[tuple[str, int]]
 
-_OLD_WIRE: Final = {"formats.wire.codec": "wire.codec"}
-#: Version of a wheel -> present name of a module -> its name in that wheel.
+#: Present name of a module -> its name up to 0.7.0.
 MOVED: Final = {
+    "core.apply.administration.audit": "core.apply.audit",
+    "core.apply.members.raft_configuration": "core.apply.raft_configuration",
+    "core.apply.restores.snapshot_restore": "core.apply.snapshot_restore",
+    "node.data_dir.data_dir": "node.data_dir",
+    "node.replication.state_machine": "node.state_machine",
+}
+_OLD_WIRE: Final = MOVED | {"formats.wire.codec": "wire.codec"}
+#: Version of a wheel -> the names that it has.
+_NAMES: Final = {
     "0.2.0": _OLD_WIRE | {"core.cluster_state": "core.state"},
     "0.3.0.dev0": _OLD_WIRE,
     "0.4.0.dev0": _OLD_WIRE,
-}
+} | dict.fromkeys(("0.5.0", "0.6.0", "0.7.0"), MOVED)
 
 
 @cache
 def _module(name: str) -> Any:
-    return import_module("peercron." + MOVED.get(peercron.__version__, {}).get(name, name))
+    return import_module("peercron." + _NAMES.get(peercron.__version__, {}).get(name, name))
 
 
 def take(state: Any, kind: str, what: Any, *more: Any) -> Any:
@@ -43,16 +51,18 @@ def take(state: Any, kind: str, what: Any, *more: Any) -> Any:
     if kind == "apply":
         (now_ms, sender), command = more, codec.unpack_proposal(what).command
         change = partial(apply, state, command, now_ms)
-        verdict = _module("core.apply.audit").apply_for(state, sender, command, change) if sender else change()
+        verdict = (
+            _module("core.apply.administration.audit").apply_for(state, sender, command, change) if sender else change()
+        )
         state.staged_state = None
         return verdict
     if kind == "apply_proposal":
         return apply_proposal(state, codec.unpack_proposal(what), more[0])
     if kind == "configure":
         configuration = codec.from_plain(_module("core.model.members").Configuration, what)
-        _module("core.apply.raft_configuration").configure(state, configuration)
+        _module("core.apply.members.raft_configuration").configure(state, configuration)
     elif kind == "adopt":
-        _module("core.apply.snapshot_restore").adopt(state, _state_after(what))
+        _module("core.apply.restores.snapshot_restore").adopt(state, _state_after(what))
     elif kind == "stage":
         state.staged_state = _state_after(what)
     else:

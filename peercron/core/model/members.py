@@ -119,7 +119,7 @@ class MemberInfo:
     machine: str = since(4, default="")
     #: The node's `--lost-after-max`. None: unknown, so its attempts get a `lost_after` only when the node asks for one.
     lost_after_max_ms: int | None = since(6, default=None)
-    #: The lease of a member, if it has grown beyond that of the profile; see `node.membership.lease_length`. 0: it has not.
+    #: The lease of a member, if it has grown beyond that of the profile; see `membership.lease_length`. 0: it has not.
     lease_ms: int = since(6, default=0)
     #: Grows with each change of `lease_ms` within a session.
     lease_revision: int = since(6, default=0)

@@ -1,7 +1,8 @@
 """The ways out of damaged data: the intact part of the log, the newest intact backup, or the other members.
 
 The first two make the node the only member of a new cluster, as `recovery` does with a whole log. The damaged files are
-kept; see `node.data_dir.data_replacement`. History, outputs and backups stay in use, because the node keeps its incarnation.
+kept; see `node.data_dir.data_replacement`. History, outputs and backups stay in use, because the node keeps its
+incarnation.
 """
 
 from __future__ import annotations

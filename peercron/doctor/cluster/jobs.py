@@ -63,7 +63,7 @@ def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
         run = state.runs.get(run_id)
         job = state.jobs.get(run.job_uid) if run is not None else None
         if run is None or job is None or run.posted:
-            continue  # `run.posted`: the run's item waits in a queue, and `doctor.cluster.queues_and_locks` reports old items
+            continue  # `run.posted`: the run's item waits in a queue, and `queues_and_locks` reports old items
         since_ms = due_ms(run)
         if now_ms - since_ms >= WAITS_LONG_MS and run.parent not in reported and not full_members(state, run):
             # Report only this shard of its parent run, which may have thousands that wait for the same reason.

@@ -1,4 +1,4 @@
-"""Puts the names of a definition that have no namespace into that of the caller. `access.own_namespace` has the rule."""
+"""Puts the names of a definition that have no namespace into that of the caller; see `access.own_namespace`."""
 
 from __future__ import annotations
 

@@ -23,6 +23,7 @@ from peercron.core.commands import Command, Proposal
 from peercron.formats.wire.codec import pack_proposal
 from tests.sim.nodes.host import Host, Process
 from tests.upgrade.releases import WITH_WHEEL, Release
+from tests.upgrade.replay import MOVED
 
 PREVIOUS = WITH_WHEEL[-1]
 #: Each version replaces globals of this module, so each release gets a copy.
@@ -61,6 +62,8 @@ class _Importer:
             renamed = _IMPORT.sub(rf"\1{self.package}.", source)
             renamed = renamed.replace(f"import {KERNEL} ", f"import {self.kernel_copy} ")
             if path not in self._sources:
+                for present, former in MOVED.items():
+                    renamed = renamed.replace(f"peercron.{present} import", f"peercron.{former} import")
                 for shared in _OF_THIS_VERSION:
                     renamed = renamed.replace(f"{self.package}.{shared}", shared)
             exec(compile(renamed, module.__file__, "exec", dont_inherit=True), vars(module))

@@ -45,7 +45,7 @@ def inherited_tokens(state: ClusterState) -> set[int]:
 
 
 def attempts_before_restore(state: ClusterState) -> int:
-    """Return how many attempts must end before any restore. For inherited ones, `node.restores.snapshot_restore` decides."""
+    """Return how many attempts must end before any restore. For inherited ones, `node.restores` decides."""
     return sum(map(len, state.live_attempts.values())) - len(inherited_tokens(state))
 
 
