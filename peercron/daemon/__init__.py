@@ -1,1 +1,1 @@
-"""The node as an operating system process: start, signals, systemd, and recovery of a lost cluster."""
+"""A node or a worker as a process: start, signals, systemd, and recovery of a lost cluster."""

@@ -1,1 +1,1 @@
-"""The HTTP server of a node: its API, metrics and dashboard. Requests become commands, and the state becomes JSON."""
+"""The HTTP API of a node. Requests become commands, and the state becomes JSON. `formats.api` declares the routes."""

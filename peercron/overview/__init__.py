@@ -1,1 +1,1 @@
-"""Answers that sum up the cluster from its state and its history: problems, activity, and lists of jobs."""
+"""Answers that need a running node, because they read its history or all jobs: problems, activity, lists of jobs."""

@@ -1,1 +1,1 @@
-"""Answers to users' questions about the cluster: lists of jobs and runs, explanations, reports and simulations."""
+"""Answers for people about single jobs, runs and problems, from the state alone. `overview` adds the history."""

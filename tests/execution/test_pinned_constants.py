@@ -10,9 +10,9 @@ from peercron.execution import cgroups, class_process, constants, flow_result_fi
 from peercron.execution.http_calls import http_redirects, tcp_exchange
 from peercron.execution.outputs import copies as output_copies
 from peercron.execution.outputs import output
-from peercron.execution.outputs import search as output_search
 from peercron.execution.shepherd import command_process, command_start
 from peercron.formats.outputs import short_form
+from peercron.outputs.search import kept_outputs as output_search
 
 KIB, MIB = 1 << 10, 1 << 20
 

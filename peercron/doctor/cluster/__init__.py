@@ -1,4 +1,1 @@
-"""Doctor: finds problems of the cluster and of its nodes, and says how to solve them.
-
-Each check is a generator of findings.
-"""
+"""Findings about the cluster, from the state alone. Each check is a generator of findings."""

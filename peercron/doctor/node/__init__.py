@@ -1,4 +1,1 @@
-"""Finds probable mistakes: in this node for `peercron doctor`, and in a new job for its preview.
-
-The findings about the cluster are in `peercron.doctor.cluster`.
-"""
+"""Findings about this node alone: its host, its settings, its certificate and its log."""

@@ -1,1 +1,1 @@
-"""The outputs of attempts: their files, copies, retention and search."""
+"""The files of outputs on one host: how they are written, synced and pruned. `peercron.outputs` goes on from here."""

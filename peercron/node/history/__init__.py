@@ -1,1 +1,1 @@
-"""The history file of a node, in SQLite: runs that have ended, and slots that got no run. Old rows are removed."""
+"""The history of a node, in SQLite: ended runs, slots without a run, and the audit log. Old rows are removed."""

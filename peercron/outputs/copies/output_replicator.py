@@ -19,12 +19,12 @@ from peercron.core.model.members import Member, Role
 from peercron.core.model.runs import Attempt
 from peercron.core.queries.nodes.member_names_and_sessions import stays
 from peercron.core.queries.runs.run_finder import RunFinder
-from peercron.execution.outputs.holdings import Holdings, Packed
-from peercron.execution.outputs.search import attempt_of
 from peercron.formats.api.runs import BATCH_COPIES_MAX, CHECKED_NAMES_MAX, OutputsChecked, OutputToKeep
 from peercron.formats.outputs.pieces import Incomplete
 from peercron.node.port import NodePort
 from peercron.outputs.copies.output_keepers import TRIED_MAX, KeeperRequests, keepers
+from peercron.outputs.holdings import Holdings, Packed
+from peercron.outputs.search.kept_outputs import attempt_of
 from peercron.system.background_tasks import Tasks
 
 log = logging.getLogger(__name__)

@@ -13,8 +13,8 @@ from peercron.clock import Clock
 from peercron.core.model.policies import KEEP_AS_NODE, Keep
 from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.outputs.retention import prune, remove_expired
-from peercron.execution.outputs.search import attempt_of
 from peercron.node.port import NodePort
+from peercron.outputs.search.kept_outputs import attempt_of
 from peercron.system.host.retention_clock import RetentionClock
 
 #: How often old outputs are removed.

@@ -16,8 +16,6 @@ from peercron.clock import Clock
 from peercron.core.queries.runs.lookups import find_run
 from peercron.execution.outputs.checksums import text_to_mail
 from peercron.execution.outputs.copies import NAME, archive_path, check_copy, store_copy
-from peercron.execution.outputs.holdings import Holdings
-from peercron.execution.outputs.search import attempt_of
 from peercron.execution.outputs.unwritten_outputs import UNWRITTEN_LINE
 from peercron.first_use import dataclass
 from peercron.formats.outputs.pieces import Incomplete
@@ -26,6 +24,8 @@ from peercron.node.port import NodePort
 from peercron.outputs.copies.output_keepers import KeeperRequests
 from peercron.outputs.copies.output_mailer import OutputMailer
 from peercron.outputs.copies.output_replicator import CHECKSUM_S_MAX, RETRY_S_MAX, OutputReplicator
+from peercron.outputs.holdings import Holdings
+from peercron.outputs.search.kept_outputs import attempt_of
 from peercron.system.host.atomic_files import make_folders
 from peercron.system.host.file_status import is_file
 from peercron.system.net.tls.certificates import NodeCertificates

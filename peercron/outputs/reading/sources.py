@@ -23,12 +23,12 @@ from peercron.core.queries.runs.counted_shards import is_one_of_many
 from peercron.core.queries.runs.lookups import find_run
 from peercron.errors import Refused
 from peercron.execution.outputs.copies import SUFFIX
-from peercron.execution.outputs.holdings import attempt_ends_at
 from peercron.execution.outputs.output import split_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.first_use import dataclass
 from peercron.formats.outputs.frames import Note
 from peercron.formats.outputs.pieces import Incomplete, Loss, Piece
+from peercron.outputs.holdings import attempt_ends_at
 from peercron.outputs.reading.of_members import Members, NoAnswer
 from peercron.outputs.reading.of_workers import WorkerOutput, ran_on_worker
 from peercron.outputs.reading.reader import Reader

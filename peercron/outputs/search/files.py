@@ -14,11 +14,11 @@ from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.queries.runs.run_finder import RunFinder
 from peercron.execution.outputs.missing_files import why_incomplete
 from peercron.execution.outputs.retention import ANY_JOB, read_removals
-from peercron.execution.outputs.search import Match, find_text
 from peercron.execution.process_attempts import file_stem
 from peercron.first_use import dataclass
 from peercron.formats.api.history import FoundLine
 from peercron.node.port import NodePort
+from peercron.outputs.search.kept_outputs import Match, find_text
 from peercron.views.json_rows import instant
 
 

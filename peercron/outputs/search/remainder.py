@@ -25,20 +25,20 @@ from peercron.core.queries.runs.lookups import run_of_shard
 from peercron.core.queries.runs.packed_runs import outcome_and_times, unpack_run
 from peercron.core.run_notes import OUTPUT_LOST
 from peercron.errors import Refused
-from peercron.execution.outputs.holdings import attempt_ends_at
 from peercron.execution.outputs.line_blocks import folded
 from peercron.execution.outputs.missing_files import UNWRITTEN
 from peercron.execution.outputs.output import split_tail
-from peercron.execution.outputs.search import DROPPED, LineFinder, Match, Searched
 from peercron.formats.api.history import FoundLine, SearchGap
 from peercron.formats.outputs.frames import Note
 from peercron.formats.outputs.pieces import Piece
 from peercron.node.history.queries import job_keys, runs_with_output
+from peercron.outputs.holdings import attempt_ends_at
 from peercron.outputs.reading.reader import Reader
 from peercron.outputs.reading.sources import Opened, Wanted, open_output
 from peercron.outputs.reading.stored import is_cut
 from peercron.outputs.search.files import Coverage, Sought, line_view
 from peercron.outputs.search.gaps import UNKNOWN, Gaps, OlderRuns, UnknownRuns
+from peercron.outputs.search.kept_outputs import DROPPED, LineFinder, Match, Searched
 from peercron.views.json_rows import instant
 from peercron.views.runs.history import run_of_row
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from peercron.execution.outputs.search import LINE_CHARS_MAX, attempt_of, find_text
+from peercron.outputs.search.kept_outputs import LINE_CHARS_MAX, attempt_of, find_text
 
 LONG = "x" * 2 * LINE_CHARS_MAX
 
