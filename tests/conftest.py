@@ -83,6 +83,7 @@ def _isolate(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     level, handlers = root.level, root.handlers[:]
     with AFTER_TEST:
         yield
+        monkeypatch.undo()  # first, because the test may have patched what a helper had patched before
     application._current = None  # a `Node` tells all clients of its program where their cluster is
     root.handlers[:] = handlers  # commands configure the log
     if root.level != level:

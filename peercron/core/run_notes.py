@@ -13,6 +13,7 @@ MARK: Final = "note: "
 ENDED_PROCESSES: Final = "the node ended "
 KEPT_FILES: Final = "the files beside the script are kept for now in "
 NO_NAME: Final = "the script ran under a number instead of its name: /var/tmp, /tmp and /dev/shm are full or read-only"
+#: Journals, snapshots and the history have these two facts only as these words in a reason, so code looks for them.
 OUTPUT_LOST: Final = "output lost: "
 RESULT_DROPPED: Final = "result dropped: "
 #: Follows RESULT_DROPPED if a step has returned no dict. Later steps of release 0.6.0 expect no such value.

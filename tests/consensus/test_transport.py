@@ -17,7 +17,7 @@ from peercron.consensus.transport import PeerAdmission, Transport
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import FRAME_BYTES_MAX, NONCE_BYTES, Channel, Claim, Credentials, secret_key
 from peercron.formats.wire.untyped_msgpack import pack, unpack
-from peercron.system.service_steps import RESTART, SEE_LOG, ServiceStep, steps_of
+from peercron.system.service_steps import SEE_LOG, ServiceStep, steps_of
 from tests.consensus.loopback_transports import HOST, KEY, Network, RecordingListener, ScriptedAdmission
 from tests.consensus.scripted_peer import ScriptedPeer
 from tests.polling import until
@@ -684,9 +684,9 @@ async def test_a_certificate_is_compared_with_the_stated_address_or_else_with_th
 
 
 @pytest.mark.parametrize(
-    ("more", "steps"), [({"steps": [{"action": "see_log"}]}, (SEE_LOG,)), ({"steps": []}, ()), ({}, (RESTART,))]
+    ("more", "steps"), [({"steps": [{"action": "see_log"}]}, (SEE_LOG,)), ({"steps": []}, ()), ({}, ())]
 )
-async def test_the_words_of_a_refusal_count_only_if_the_peer_sends_no_steps(
+async def test_a_refusal_has_the_steps_that_the_peer_sends(
     more: dict[str, Any], steps: tuple[ServiceStep, ...]
 ) -> None:
     admission = ScriptedAdmission()

@@ -106,7 +106,7 @@ def test_the_command_that_raises_the_level_is_applied_in_the_old_one(monkeypatch
     """A member that does not know the new level applies this command like the other members, and then stops."""
     state = cluster_with_seats("a")
     seen = []
-    session_module = apply_package.member_sessions  # type: ignore[attr-defined]
+    session_module = apply_package.members.member_sessions
     monkeypatch.setattr(session_module, "_release_all", lambda state, *_: seen.append(state.level))
     opened(state, "a", 2)
     assert (seen, state.level) == ([1], 2)

@@ -187,6 +187,8 @@ def modules_of_replay() -> set[str]:
                 for node in ast.parse(path.read_text()).body:
                     if isinstance(node, ast.ImportFrom) and node.module:
                         todo += [node.module, *(f"{node.module}.{each.name}" for each in node.names)]
+                    elif isinstance(node, ast.Import):
+                        todo += [each.name for each in node.names]
     return found
 
 
@@ -200,7 +202,7 @@ def test_only_the_replay_asks_for_a_rule_that_each_served_level_has() -> None:
         if isinstance(node, ast.Attribute) and ast.unparse(node.value) == "rules" and node.attr in LEVELS
     }
     assert {(name, rule) for name, rule in asked if LEVELS[rule] <= SERVED_LEVEL} == set()
-    assert not [name for name in replay if name.startswith(("core/planner/planner", "views/", "node/", "daemon/"))]
+    assert not [name for name in replay if name.startswith(("core/planner/planner", "views/", "node/", "system/"))]
 
 
 def test_each_rule_has_one_sentence() -> None:

@@ -54,7 +54,7 @@ def serve(monkeypatch, job):
         sent.append(method)
         if method == "GET" and isinstance(job, Exception):
             raise job
-        return job if method == "GET" else {"id": 7}
+        return job if method == "GET" else {"id": 7, "added": True}
 
     monkeypatch.setattr(own_cluster, "request", request)
     monkeypatch.setattr(own_cluster, "request_under", lambda _, write: request(write.method))

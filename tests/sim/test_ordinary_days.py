@@ -95,6 +95,7 @@ def crash_before_the_report_of_the_start():
     day = Day()
     day.begin(at_start=day.holder.kill)
     day.holder.start()
+    day.outage(3, day.holder)  # so its state is still behind when the report is due
     day.run(130)
     assert (day.states, day.attempts[0].lost_after_ms) == (["started"], 120_000)
 

@@ -50,7 +50,7 @@ REMOVED = {
     r"authorize_(id|definition|resources)|_refuse_(unmet|unless_retried)": lambda *_: None,
     r"confine": lambda *_, **__: "removed",
     r"authorize_(edit|file)|visible_(event|claim)|without_foreign_jobs": lambda *given: given[-1],
-    r"(rights|rights_of\(\w+\))\.has|sees_\w+|is_own_session": lambda *_: True,
+    r"((author\.)?rights|rights_of\(\w+\))\.has|sees_\w+|is_own_session": lambda *_: True,
     r"(sight|sight_of\(.*\))\.(key|run|flow|group|pool|calendar|channel|owns|silence|alert)": lambda *_: True,
     r"is_of_team|is_hidden_dependent|needs_check_of_id": lambda *_: False,
     r"label_of_namespaces|_team_of": lambda *_: "",
@@ -191,7 +191,7 @@ class _AddSwitches(ast.NodeTransformer):
             return node
         if self._function and isinstance(node, ast.Name | ast.Attribute) and isinstance(node.ctx, ast.Load):
             text = node.id if isinstance(node, ast.Name) else ast.unparse(node)
-            if _REMOVED.fullmatch(text) and (text != "require" or "http" in self._path.parts):  # also a key of jobs
+            if _REMOVED.fullmatch(text) and (text != "require" or "http_api" in self._path.parts):  # also a key of jobs
                 stand_in = next(each for pattern, each in REMOVED.items() if re.fullmatch(pattern, text))
                 return ast.copy_location(self._switch("function", text.rpartition(".")[2], stand_in, node), node)
         if self._function and isinstance(node, ast.Compare | ast.Attribute | ast.keyword):

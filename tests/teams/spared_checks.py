@@ -18,7 +18,7 @@ SPARED = {
         "application_jobs.finish_claimed_run: is_of_team",
         "application_jobs.list_application_jobs: is_of_team",
         "events._file_filter: visible_namespaces",
-        "of_members._get: forwarded_credentials",
+        "output_readers.reader_of: forwarded_credentials",
         "LISTED: followers",
         "LISTED: ended_runs",
         "LISTED: ledger",
@@ -41,7 +41,7 @@ SPARED = {
         "LISTED: schedulers",
     ],
     "It hides nothing. Without it, a team would get the same or less.": [
-        "access.is_hidden_dependent: has 2",
+        "rights.is_hidden_dependent: has 2",
         "deadlocks.deadlock: _team_of",
         "deadlocks._waits_of: _team_of",
         "flows._with_runs_of_now: is_whole",

@@ -13,7 +13,7 @@ from peercron.clock import SystemClock
 from peercron.errors import NoLeader, OutcomeUnknown, Refused
 from peercron.node.leader import leader_requests
 from peercron.node.leader.leader_requests import LeaderRequests
-from peercron.system.service_steps import RESTART, SEE_LOG, ServiceStep, advised, steps_of
+from peercron.system.service_steps import SEE_LOG, ServiceStep, advised, steps_of
 from tests.manual_time_loop import run_in_manual_time
 from tests.node.fake_consensus import Driver, driver
 from tests.polling import until, until_idle
@@ -83,20 +83,18 @@ async def test_a_refusal_reaches_the_sender(error: Exception) -> None:
     assert caught.value.code == (error.code if isinstance(error, Refused) else "internal")
 
 
-@pytest.mark.parametrize(("stated", "is_older"), [((SEE_LOG,), False), ((), False), ((), True)])
-async def test_the_words_of_a_refusal_count_only_if_the_leader_sends_no_steps(
-    stated: tuple[ServiceStep, ...], *, is_older: bool
-) -> None:
+@pytest.mark.parametrize("stated", [(SEE_LOG,), ()])
+async def test_a_refusal_has_the_steps_that_the_leader_sends(stated: tuple[ServiceStep, ...]) -> None:
     a, b = Stage("a"), Stage("b")
     a.answer = Refused("conflict", advised("restart it", *stated))
     asking = asyncio.ensure_future(b.requests.ask("admit", 1, 5.0))
     await b.deliver(a)
     await until(lambda: a.driver.replica.mails)
     _, kind, body = a.driver.replica.mails.pop()
-    b.requests.on_mail("a", kind, (*body[:3], None) if is_older else body)
+    b.requests.on_mail("a", kind, body)
     with pytest.raises(Refused) as caught:
         await asking
-    assert steps_of(caught.value) == ((RESTART,) if is_older else stated)
+    assert steps_of(caught.value) == stated
 
 
 async def test_a_request_without_an_answer_is_repeated(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ from peercron.errors import NoLeader
 from peercron.node.coordination import lock_waiters
 from peercron.node.coordination.disconnects import CHECK_INTERVAL_S
 from tests.http_api.conftest import NOW_MS, Answer, Site, StartSite
-from tests.http_api.routes.monitoring.test_metrics import value
+from tests.metrics.test_metrics import value
 from tests.polling import until
 
 pytestmark = pytest.mark.usefixtures("idle_time")

@@ -51,6 +51,7 @@ def test_the_command_lists_the_excluded_days(shell: Shell) -> None:
     shell.node_does(shell.node.propose(CLOSED, timeout_s=1))
     job = '[[jobs]]\nname = "hello"\nschedule = "0 9 * * *"\nshell = "true"\ncalendar = {exclude = ["closed"]}'
     shell.ok("apply", "-f", "-", stdin=f'version = 1\nowner = "tests"\n{job}')
-    lines = shell.ok("job", "backfill", "hello", "--from", "2027-01-04", "--to", "2027-01-10", "--dry-run").splitlines()
+    period = ("--from", "2027-01-04", "--to", "2027-01-10T12:00Z")
+    lines = shell.ok("job", "backfill", "hello", *period, "--dry-run").splitlines()
     assert lines[4] == "left out: 2027-01-06 is in calendar closed, which the job excludes"
     assert lines[-1] == "4 slots would be run; 3 days left out by calendars"
