@@ -9,8 +9,6 @@ from peercron.units import counted
 if TYPE_CHECKING:
     from peercron.formats.api.history import RepeatedRuns, Report
 
-# The counts of a report in words. The command line imports this module, so it stays small.
-
 
 def ended_counts(report: Report) -> dict[str, int]:
     """Return the words of each outcome -> its number of runs. A run that has asked for a retry is no failure.
@@ -22,9 +20,6 @@ def ended_counts(report: Report) -> dict[str, int]:
     if asked := min(report.get("retries_asked", 0), counts.get("failed", 0)):
         counts |= {"failed": counts["failed"] - asked, "asked for a retry": asked}
     return {outcome: count for outcome, count in counts.items() if count}
-
-
-# The sentence about repeated runs in a report. The command line imports this module, so it stays small.
 
 
 def repeats_text(repeated: RepeatedRuns | None) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Callable, Iterable
-from itertools import count, repeat
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
@@ -57,9 +56,7 @@ def print_lines(options: Options, run_id: str, attempt: int, numbers: range, *, 
             return DEGRADED if _name_lost_end(page) else NOT_FOUND
         lost |= _lost_among(page, numbers)
         rows, gap = [], page.get("gap")
-        # A node of release 0.4 sends no numbers and no times.
-        numbered = zip(page.get("numbers", count(line)), page.get("times", repeat(None)), page["lines"], strict=False)
-        for number, time_ms, text in numbered:
+        for number, time_ms, text in zip(page["numbers"], page["times"], page["lines"], strict=True):
             if gap and number == gap["line"] and numbers.start < number:
                 rows.append(f"... {gap['bytes']} bytes dropped ...")
             if number < numbers.stop:
