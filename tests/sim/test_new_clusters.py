@@ -173,7 +173,7 @@ def test_no_attempt_starts_beside_one_of_the_old_cluster(play, how) -> None:
     ("play", "rule", "broken"),
     [
         (attempt_has_aged_since_the_snapshot, "apply.runs.disconnected_attempts.possible_lost_after_ms", lambda *_: 0),
-        (attempt_has_begun_after_the_snapshot, "apply.raft_configuration.await_workers", lambda *_: None),
+        (attempt_has_begun_after_the_snapshot, "apply.members.raft_configuration.await_workers", lambda *_: None),
     ],
 )
 def test_each_rule_is_needed(play, rule, broken) -> None:

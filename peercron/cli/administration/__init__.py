@@ -1,1 +1,1 @@
-"""Commands for tokens, backups and settings."""
+"""Commands for tokens, namespaces, backups, recovery and settings."""

@@ -1,1 +1,1 @@
-"""The commands of `peercron job`."""
+"""Commands for jobs and their runs, flows, calendars, pools and secrets, and the import of crontabs."""

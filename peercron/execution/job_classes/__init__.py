@@ -1,1 +1,1 @@
-"""The node's side of the class processes, which run job classes."""
+"""The class processes, which run job classes: the node's pool of them, and the parts that run inside one."""

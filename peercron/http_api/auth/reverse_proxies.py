@@ -32,7 +32,7 @@ class ProxyUser:
     """A user who has signed in at a trusted proxy."""
 
     name: str
-    #: The scopes of --proxy-scopes. Those in namespaces can change during a request; see `group_rights`.
+    #: The scopes of --proxy-scopes. Those in namespaces can change during a request; see `auth.GroupRights`.
     scopes: tuple[Scope, ...]
     groups: frozenset[str]
 

@@ -39,7 +39,7 @@ async def absent_jobs(
     before: set[str],
     elsewhere: Collection[str] = (),
 ) -> Absent:
-    """Return what stays without a file. `jobs`: those with an owner or a file. See `owner_links` for the owners.
+    """Return what stays without a file. `jobs`: those with an owner or a file. See `job_file_owners` for the owners.
 
     `elsewhere`: the teams in which the files have no job. There, only the jobs of the files' named owners count.
     """

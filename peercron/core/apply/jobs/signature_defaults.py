@@ -1,4 +1,4 @@
-"""Records the signature of a job's function; see `queries.flows.signature_defaults` and `taken_params` there."""
+"""Records the signature of a job's function; see `queries.flows.signature_defaults`."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Routes of tokens and backups."""
+"""Routes of tokens, namespaces, backups and rewinds."""
