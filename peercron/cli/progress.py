@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -13,18 +14,19 @@ def progress_line(label: str, total: int | None = None) -> Iterator[Callable[[It
 
     Yields a function that passes the pieces of a transfer on, and counts their bytes. Each call counts from 0.
     """
-    if not sys.stderr.isatty():
+    if not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
         yield iter
         return
     from rich.console import Console  # imported here, because rich loads slowly
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
+    console = Console(stderr=True, color_system=None)
     line = Progress(
         TextColumn("{task.description}", markup=False),
         *[BarColumn()] * (total is not None),
         TextColumn("{task.fields[size]}"),
         TimeElapsedColumn(),
-        console=Console(stderr=True),
+        console=console,
         transient=True,
         redirect_stdout=False,
     )
@@ -38,6 +40,7 @@ def progress_line(label: str, total: int | None = None) -> Iterator[Callable[[It
             line.update(task, completed=done, size=format_size(done) + of_total)
 
     with line:
+        console.show_cursor(show=True)  # rich has hidden it, and a signal would leave it so
         yield counting
 
 
