@@ -8,6 +8,7 @@ from enum import StrEnum
 import pytest
 
 from peercron.core import apply as apply_package
+from peercron.core import feature_level
 from peercron.core.apply import apply, apply_proposal
 from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
@@ -48,6 +49,18 @@ def test_a_refusal_advises_to_start_only_a_member_that_has_never_joined() -> Non
     assert steps_of(advice) == (RESTART.of("member"),)
     opened(state, "b", 2)
     assert with_missing_members(state, "refused") == "refused"
+
+
+def test_a_cluster_is_not_served_until_each_seat_has_reported_the_served_level() -> None:
+    state = cluster_with_seats("a", "b", "c")
+    opened(state, "a", 2)
+    done(state, OpenSession(info("b", level=feature_level.SERVED_LEVEL), 1))
+    assert (feature_level.is_served(state), feature_level.has_history_files(state)) == (False, False)
+    assert "waits a moment for a, c;" in feature_level.why_not_served(state)
+    assert feature_level.refusal_of_release(state.members["id-a"].info).startswith("a runs peercron 0.2.0, but")
+    for name in "ac":
+        done(state, OpenSession(info(name, level=feature_level.SERVED_LEVEL), 2))
+    assert (feature_level.is_served(state), feature_level.has_history_files(state)) == (True, True)
 
 
 def test_the_level_rises_when_the_last_member_supports_it() -> None:

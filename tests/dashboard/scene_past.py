@@ -52,6 +52,7 @@ from peercron.node.data_dir.data_dir import DataDir
 from peercron.node.history.history_file import HistoryFile, Retention
 from peercron.node.injected_dependencies import HISTORY
 from peercron.version import __version__
+from peercron.views.runs.history import with_last_line
 from tests.dashboard import scene_jobs as jobs
 from tests.dashboard.scene_workers import group_sizes, worker_id, worker_key, worker_names
 from tests.e2e.processes import Node
@@ -113,7 +114,7 @@ class Past:
             history = HistoryFile(node.data_dir / HISTORY, incarnation, Retention(), lambda: 0.0, durable=False)
             with closing(history):
                 history.open()
-                history.add(self.state.unwritten or (), self.state.now_ms)
+                history.add([with_last_line(row) for row in self.state.unwritten or ()], self.state.now_ms)
 
     # Time and commands.
 

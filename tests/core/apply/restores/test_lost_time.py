@@ -8,7 +8,7 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.apply.members.raft_configuration import configure
-from peercron.core.apply.restores.lost_time import go_on_after_lost_time
+from peercron.core.apply.restores.lost_time import go_on_after_damage, go_on_after_lost_time
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import PutJob
@@ -133,3 +133,14 @@ def test_any_live_run_can_end_by_its_success(generator, seed: int) -> None:
     assert not list(violations(new))
     play(dice, new, generator, 100)
     assert not list(violations(new))
+
+
+@pytest.mark.parametrize(("level", "is_ended"), [(7, True), (3, False)])
+def test_damaged_data_of_any_release_records_its_lost_time(level, is_ended) -> None:
+    state = cluster("a")
+    put(state, guarantee=Guarantee.AT_MOST_ONCE, nodes=("absent",))
+    fired(state, NOW + SECOND)
+    state.level = level
+    go_on_after_damage(state, {"work": "1/1"}, NOW + 2 * SECOND)
+    assert (state.lost_successes, state.lost_through_ms) == ({"work": "1/1"}, NOW + 2 * SECOND)
+    assert (not state.runs) == is_ended
