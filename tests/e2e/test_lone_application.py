@@ -44,7 +44,7 @@ HASTE = """
 import sys, threading, time
 
 def hasten(module, name, value):
-    while not hasattr(found := sys.modules.get(f"peercron.background.{module}"), name):
+    while not hasattr(found := sys.modules.get(f"peercron.{module}"), name):
         time.sleep(0.01)
     setattr(found, name, value)
 
@@ -52,8 +52,8 @@ if "peercron.cli.host_node" in sys.orig_argv:
     from peercron.daemon.node_imports import import_node
 
     import_node(with_http=False)
-    hasten("output_retention", "REMOVE_EVERY_S", 1.0)
-    threading.Thread(target=hasten, args=("alert_sender", "GATHER_MS", 0), daemon=True).start()
+    hasten("outputs.copies.output_retention", "REMOVE_EVERY_S", 1.0)
+    threading.Thread(target=hasten, args=("background.alerts.alert_sender", "GATHER_MS", 0), daemon=True).start()
 """
 SERVER = ("aiohttp.web", "prometheus_client", "peercron.http_api.routes", "peercron.metrics")
 UNUSED = (
