@@ -2,7 +2,7 @@
 
     python -m benchmarks.throughput.log_search ../release
 
-Release 0.4.0 keeps only 1 MiB, so it searches the first MiB. `grep` sees the bytes, not what a terminal shows.
+`grep` sees the bytes, not what a terminal shows.
 """
 
 from __future__ import annotations
@@ -50,10 +50,6 @@ for piece in pieces: found.feed(piece)
 found.finish()
 assert found.count == 1""",
 )
-_FIRST_MIB = _TIMED.format(
-    "from peercron.http.outputs.lines import find_matches",
-    f"find_matches(open(path, 'rb').read({MIB}), text, line=1, limit=100, excerpts=False)",
-)
 
 
 def python_s(checkout: Path, program: str, path: Path) -> float:
@@ -71,12 +67,13 @@ def grep_s(path: Path) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("release", type=Path, help="a checkout of release 0.4.0 or later")
+    parser.add_argument("release", type=Path, help="a checkout of release 0.7.0 or later")
     release = parser.parse_args().release
     if not (release / "peercron" / "__main__.py").is_file():  # Python would take the installed code instead
         parser.error(f"{release} is no checkout of peercron")
-    other, mib = (_FIRST_MIB, 1) if (release / "peercron/http/outputs/lines.py").exists() else (_THIS, 16)
-    rows = [["processor time in s", "this, 16 MiB", f"other, {mib} MiB", "grep, 16 MiB"]]
+    has_moved = (release / "peercron/outputs").is_dir()
+    other = _THIS if has_moved else _THIS.replace("outputs.reading", "daemon.http.outputs")
+    rows = [["processor time in s, for 16 MiB", "this", "other", "grep"]]
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "output"
         for kind, line in KINDS.items():
