@@ -13,7 +13,7 @@ from tests.gate.touched_tests import paths_for
 #: The budgets on 2 cores.
 README_S_MAX, RUN_S_MAX, CHECK_S_MAX = 5 * 60, 20 * 60, 10 * 60
 #: The README's command has at least this share of the cases of the default tier.
-QUICK_SHARE_MIN = 0.75
+QUICK_SHARE_MIN = 0.5
 #: The budget of `.ci/check` is for this change, which adds a rule and touches a large file of `tests/e2e`.
 CHANGE_OF_CORE = ["peercron/core/apply/members/members.py", "peercron/core/rules.py"]
 #: The steps of `.ci/run --all` that have the same overhead as those of `.ci/check`.

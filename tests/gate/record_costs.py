@@ -20,7 +20,7 @@ from tests.gate.results import Result
 from tests.gate.tiers import DEFAULT, function_of
 
 #: A function without the marker of a tier is slow if its cases take longer than this on average.
-QUICK_CASE_S_MAX = 0.02
+QUICK_CASE_S_MAX = 0.007
 
 
 def costs_of(steps: Steps, times: Mapping[str, float], chosen: Collection[str]) -> list[Cost]:

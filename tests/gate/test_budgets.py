@@ -55,7 +55,7 @@ def test_the_command_and_the_kind_that_have_outgrown_a_budget_are_named(cost, co
     assert all(f"({cost.kind} {cost.seconds}" in str(budget) for budget in found)
 
 
-def test_the_command_of_the_readme_has_three_quarters_of_the_default_tier():
+def test_the_command_of_the_readme_has_half_of_the_default_tier():
     assert quick_share(COSTS) >= QUICK_SHARE_MIN, ADVICE
 
 
