@@ -1,1 +1,1 @@
-"""Who may see and do what: the rights of a caller, and the state as a team sees it. Pure like `core`."""
+"""The rights of a caller, and the state as a team sees it. Pure like `core`."""

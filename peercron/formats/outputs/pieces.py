@@ -109,7 +109,7 @@ def _records(times: bytes) -> array[int]:
     return records
 
 
-# What a source says of an output that it has, but not whole.
+# The losses that a source reports for an output that it has, but not whole.
 
 
 class Loss(IntEnum):

@@ -1,1 +1,1 @@
-"""What has run in a period and what runs now, for `peercron report` and the home page."""
+"""The runs of a period and those of the present, for `peercron report` and the home page."""

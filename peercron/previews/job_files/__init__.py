@@ -1,1 +1,1 @@
-"""What a job file changes, for `job plan` and `job apply`: its jobs, its resources, and the jobs that it lacks."""
+"""The changes of a job file, for `job plan` and `job apply`: its jobs, its resources, and the jobs that it lacks."""

@@ -1,1 +1,1 @@
-"""What the settings of a namespace affect, and who uses the limits that all namespaces share."""
+"""The effects of a namespace's settings, and the use of the limits that all namespaces share."""
