@@ -80,7 +80,7 @@ class AttemptResult:
     #: Total CPU time of the attempt's processes, and the highest peak memory of any one of them. 0: unknown.
     cpu_ms: int = 0
     peak_bytes: int = 0
-    #: The `Retry-After` of a failed HTTP call: a retry, if the job has one, must not begin sooner. 0: none.
+    #: The `Retry-After` of a failed HTTP call: a retry must not begin sooner. Or NO_RETRY. 0: none.
     retry_after_ms: int = 0
     #: True: the job's own process has given the failure to an error tracker.
     is_tracked: bool = False

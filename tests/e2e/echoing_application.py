@@ -44,11 +44,12 @@ async def _answer(writer: asyncio.StreamWriter, arrival: Arrival) -> None:
         return
     status, location = int(given.get("status", 200)), given.get("to")
     if kind == "batch" and (left := int(given["left"])):
-        status, location = 302, f"?left={left - 1}"
+        status, location = 307, f"?left={left - 1}"
     head = f"HTTP/1.1 {status} X\r\nContent-Type: text/plain\r\nSet-Cookie: seen=1\r\n"
     head += f"Location: {location}\r\n" if location else ""
-    if status in (204, 304) or arrival.method == "HEAD":
-        writer.write(f"{head}\r\n".encode())
+    head += "Content-Length: 0\r\n" * int(given.get("lengths", 0))
+    if status in (204, 304) or arrival.method == "HEAD" or "lengths" in given:
+        writer.write(f"{head}\r\n{given.get('more', '')}".encode())
         return
     writer.write(f"{head}Transfer-Encoding: chunked\r\n\r\n".encode())
     part = b"." * int(given.get("bytes", 1))

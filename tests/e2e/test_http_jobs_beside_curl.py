@@ -6,7 +6,6 @@ import asyncio
 import re
 import shutil
 import subprocess
-import tomllib
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -44,6 +43,7 @@ DIFFERENCES = {
 OWN_HEADERS = ("User-Agent", "Connection", "Accept-Encoding", "Peercron-")
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 LOGIN = {"Authorization": "Bearer abc", "Cookie": "id=1", "X-Open": "1"}
+OTHER_REDIRECT = ("other redirects", "verdict")
 SITE = """
 listen 127.0.0.2:{port}; listen 127.0.0.1:{tls_port} ssl; ssl_certificate {folder}/site.pem;
 ssl_certificate_key {folder}/site.pem; proxy_http_version 1.1; proxy_buffering off; gzip_types text/plain;
@@ -94,7 +94,8 @@ CASES = {
     "large PUT": Case("/work", "PUT", "x\r\n" * 20_000, {"Content-Type": "text/plain"}),
     "PATCH": Case("/work", "PATCH", '{"a": 1}', {"Content-Type": "application/json"}),
     "GET with a body": Case("/work", "GET", "a=1", FORM),
-    "body without a type": Case("/work", "POST", "a=1&b=2", differs=("type of a body", "headers")),
+    "form without a type": Case("/work", "POST", "a=1&b=2"),
+    "JSON without a type": Case("/work", "POST", '{"a": 1}', differs=("type of a body", "headers")),
     "POST without a body": Case("/work", "POST", differs=("no body", "headers")),
     "headers": Case("/work", headers={"Host": "shop.example", "Accept": "text/csv", "X-Name": "Jörg"}),
     "login": Case("http://ann:secret@HERE/private"),
@@ -104,48 +105,49 @@ CASES = {
     "Cyrillic login": Case("http://ann:пароль@HERE/work"),
     "Latin login": Case("http://ann:s%C3%A9same@HERE/work", differs=("login with accents", "headers")),
     "login and header": Case("http://ann:secret@HERE/work", headers=LOGIN),
-    "login, relative redirect": Case("http://ann:secret@HERE" + moved(302, "/private")),
-    "login, absolute redirect": Case("http://ann:secret@HERE" + moved(302, "http://HERE/private")),
-    "login, other host": Case("http://ann:secret@HERE" + moved(302, "http://THERE/private"), succeeds=False),
-    "login in the redirect": Case(moved(302, "http://ann:secret@HERE/private")),
+    "login, relative redirect": Case("http://ann:secret@HERE" + moved(307, "/private")),
+    "login, absolute redirect": Case("http://ann:secret@HERE" + moved(307, "http://HERE/private")),
+    "login, other host": Case("http://ann:secret@HERE" + moved(307, "http://THERE/private"), succeeds=False),
+    "login in the redirect": Case(moved(307, "http://ann:secret@HERE/private")),
     "headers, same host": Case(moved(307, "/work"), headers=LOGIN),
     "headers, other host": Case(moved(307, "http://THERE/work"), headers=LOGIN | {"Host": "shop.example"}),
     "headers, https": Case("/to-https", headers=LOGIN),
     "headers, detour": Case(
-        moved(302, "http://THERE" + moved(302, "http://HERE/work")),
+        moved(307, "http://THERE" + moved(307, "http://HERE/work")),
         headers=LOGIN,
         differs=("login after a detour", "headers"),
     ),
     "missing slash": Case("/folder?a=1"),
     "POST, missing slash": Case("/folder", "POST", "a=1", FORM, differs=("POST after a 301", "methods")),
     "POST, https": Case("/to-https", "POST", "a=1", FORM, differs=("POST after a 301", "methods")),
-    "POST, 301 to another host": Case(
-        moved(301, "http://THERE/work"), "POST", "a=1", FORM, differs=("type after a redirect", "headers")
-    ),
-    "POST, 302": Case(moved(302, "/work"), "POST", "a=1", FORM, differs=("type after a redirect", "headers")),
-    "POST, 303": Case(moved(303, "/work"), "POST", "a=1", FORM, differs=("type after a redirect", "headers")),
+    "POST, 301 to another host": Case(moved(301, "http://THERE/work"), "POST", "a=1", FORM, differs=OTHER_REDIRECT),
+    "POST, 302": Case(moved(302, "/work"), "POST", "a=1", FORM, differs=OTHER_REDIRECT),
+    "POST, 303": Case(moved(303, "/work"), "POST", "a=1", FORM, differs=OTHER_REDIRECT),
+    "login page": Case(moved(302, "/login"), differs=OTHER_REDIRECT),
     "POST, 307": Case(moved(307, "/work"), "POST", "a=1", FORM),
     "POST, 308": Case(moved(308, "http://THERE/work"), "POST", "a=1", FORM),
     "PUT, 301": Case(moved(301, "/work"), "PUT", "a=1", FORM),
-    "HEAD, 303": Case(moved(303, "/work"), "HEAD"),
-    "signed redirect": Case(moved(302, "/a%7Eb?sig=c%2Fd%3A#top")),
-    "relative redirect": Case("/a%2Fb/c" + moved(302, "../d e?f g")),
-    "redirect without a scheme": Case(moved(302, "//THERE/a/../work")),
+    "HEAD, 307": Case(moved(307, "/work"), "HEAD"),
+    "signed redirect": Case(moved(307, "/a%7Eb?sig=c%2Fd%3A#top")),
+    "relative redirect": Case("/a%2Fb/c" + moved(307, "../d e?f g")),
+    "redirect without a scheme": Case(moved(307, "//THERE/a/../work")),
     "50 redirects": Case("/batch?left=50"),
     "51 redirects": Case("/batch?left=51", succeeds=False),
     "https": Case("https://SECURE/work"),
-    "downgrade": Case("https://SECURE" + moved(302, "http://HERE/work"), differs=("from https to http", "verdict")),
+    "downgrade": Case("https://SECURE" + moved(307, "http://HERE/work"), differs=("from https to http", "verdict")),
     "redirect without a target": Case("/work?status=302", differs=("3xx that is not followed", "verdict")),
     "204": Case("/work?status=204"),
+    "bytes after a 204": Case("http://APPLICATION/work?status=204&more=Notice"),
+    "two lengths": Case("http://APPLICATION/work?lengths=2"),
     "404": Case("/work?status=404", succeeds=False),
     "503": Case("/work?status=503", succeeds=False),
     "large": Case("/work?parts=400&bytes=100000"),
     "large, buffered": Case("/buffered?parts=400&bytes=100000"),
     "large, compressed": Case("/packed?parts=400&bytes=100000"),
-    "large redirect": Case(moved(302, "/work", "&parts=400&bytes=100000")),
+    "large redirect": Case(moved(307, "/work", "&parts=400&bytes=100000")),
     "slow": Case("/work?parts=5&pause=0.03"),
     "slow and large": Case("/work?parts=5&pause=0.03&bytes=600000"),
-    "slow redirect": Case(moved(302, "/work", "&parts=5&pause=0.03")),
+    "slow redirect": Case(moved(307, "/work", "&parts=5&pause=0.03")),
     "broken": Case("/broken", succeeds=False),
     "large and broken": Case("/broken?parts=30&bytes=100000", succeeds=False),
     "no answer": Case("/silence", succeeds=False),
@@ -240,12 +242,3 @@ def test_each_difference_in_the_manual_is_seen_and_has_a_reason() -> None:
     assert DIFFERENCES.keys() == {"own headers", *(case.differs[0] for case in CASES.values() if case.differs)}
     assert all(why.endswith(".") for _, why in DIFFERENCES.values())
     assert all(f"`{name}" in DIFFERENCES["own headers"][0] for name in OWN_HEADERS)
-
-
-@pytest.mark.parametrize("example", re.findall(r"```toml\n(.*?)```", PAGE.split("### Make any")[1], re.DOTALL))
-async def test_the_examples_of_the_manual_fail_at_any_redirect(node: Harness, site: Site, example: str) -> None:
-    for status in (200, 301, 302, 303, 307, 308):
-        url = site.url("/work" if status == 200 else moved(status, "/login"))
-        result = await node.run(task_of(**tomllib.loads(example.replace("https://shop.example/carts/expire", url))))
-        assert result.outcome is (AttemptState.SUCCEEDED if status == 200 else AttemptState.FAILED)
-        assert len(await site.take_arrivals()) == 1

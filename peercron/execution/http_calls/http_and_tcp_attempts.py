@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from peercron.clock import Clock
+from peercron.core.limits import NO_RETRY
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.execution import lease, reasons
@@ -53,7 +54,7 @@ class _Ending:
     outcome: AttemptState
     reason: str
     deadline_passed: bool = False
-    #: The pause before a retry that the server has asked for. 0: none.
+    #: The pause before a retry that the server has asked for, or NO_RETRY. 0: none.
     retry_after_ms: int = 0
 
 
@@ -230,6 +231,10 @@ class HttpAttempts:
             response = await http.send_request(self._session, task, call.chain, call.received, call.mask)
         except http.ClientError as error:
             return _Ending(AttemptState.FAILED, http.reason_of(error))
+        except http.NotFollowed as end:
+            target = call.mask.text(end.target)[:REASON_URL_CHARS_MAX]
+            reason = f"HTTP {end.status}: the redirect to {target} is not followed: {end.why}"
+            return _Ending(AttemptState.FAILED, reason, retry_after_ms=NO_RETRY)
         if response.ok:
             return _Ending(AttemptState.SUCCEEDED, response.summary)
         pause_ms = math.ceil(1_000 * retry_after_s(response.retry_after, self._clock.wall_ms()))
@@ -277,8 +282,7 @@ def _reason(call: _Call, ending: _Ending) -> str:
     reason = without_passwords(call.mask.text(ending.reason))[:REASON_CHARS_MAX]
     if call.chain is None or not (end := call.chain.end()):
         return reason
-    reason = reasons.with_warning(reason, f"redirected to {call.mask.text(end):.{REASON_URL_CHARS_MAX}}")
-    return reasons.with_note(reason, call.chain.note)
+    return reasons.with_warning(reason, f"redirected to {call.mask.text(end):.{REASON_URL_CHARS_MAX}}")
 
 
 def _write_output(path: Path, received: bytes) -> None:

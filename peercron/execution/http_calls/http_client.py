@@ -11,13 +11,14 @@ from aiohttp import ClientError, ClientSession
 
 from peercron.core.model.health_checks import UrlProbe
 from peercron.execution.constants import CONNECT_S_MAX
-from peercron.execution.http_calls.http_redirects import RedirectChain
+from peercron.execution.http_calls.http_connections import OutsideConnector
+from peercron.execution.http_calls.http_redirects import NotFollowed, RedirectChain
 from peercron.execution.http_calls.http_request import open_session, run_headers, send_request
 from peercron.execution.probes.limits import HEADER_BYTES_MAX, HEADERS_MAX
 from peercron.execution.secrets.http_references import has_secrets, with_secrets
 from peercron.system.net.tls.extra_authorities import trust_also, trust_for
 
-__all__ = ["ClientError", "ClientSession", "RedirectChain", "has_secrets", "open_session", "run_headers"]
+__all__ = ["ClientError", "ClientSession", "NotFollowed", "RedirectChain", "has_secrets", "open_session", "run_headers"]
 __all__ += ["open_probe_session", "probe_url", "reason_of", "send_request", "with_secrets"]
 
 #: OpenSSL's codes for a certificate that no trusted authority has signed.
@@ -37,7 +38,7 @@ def reason_of(error: ClientError) -> str:
 def open_probe_session() -> ClientSession:
     """Return a session that reuses no connection, because that would not show whether the server accepts new ones."""
     return ClientSession(
-        connector=aiohttp.TCPConnector(limit=0, force_close=True),
+        connector=OutsideConnector(limit=0, force_close=True),
         cookie_jar=aiohttp.DummyCookieJar(),
         max_line_size=HEADER_BYTES_MAX,
         max_field_size=HEADER_BYTES_MAX,

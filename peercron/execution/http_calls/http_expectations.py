@@ -24,8 +24,9 @@ class BodyCheck:
     "does not contain 'done'"
     """
 
-    def __init__(self, task: HttpTask, charset: str | None) -> None:
-        self._task = task
+    def __init__(self, task: HttpTask, charset: str | None, encoding: str = "") -> None:
+        """`encoding`: how the chunks are still compressed."""
+        self._task, self._encoding = task, encoding
         self._charset = _codec_name(charset)
         self._decoder = codecs.getincrementaldecoder(self._charset)("replace")
         self._is_found = not task.expect_body
@@ -54,6 +55,8 @@ class BodyCheck:
 
         A value of the body is masked before it is shortened, because the rest of a secret could not be recognized.
         """
+        if self._encoding and (self._task.expect_body or self._task.expect_json):
+            return f"could not be checked: it is compressed with {self._encoding}; let the server send gzip"
         if not self._is_found:
             return self._undecodable or f"does not contain {self._task.expect_body!r:.100}"
         if not self._task.expect_json:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from base64 import b64encode
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -18,13 +19,14 @@ from peercron.first_use import lazy_pattern
 REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 #: Headers that are removed when a redirect leads to another scheme, host or port.
 _PRIVATE: Final = ("Authorization", "Cookie", "Proxy-Authorization", "Peercron-Token")
-#: Headers that are removed with the body.
-_OF_BODY: Final = ("Content-Type", "Content-Length", "Transfer-Encoding")
-POST_BECAME_GET: Final = (
-    "a 301 to another host turned the POST into a GET without its body, so the work may be undone; "
-    "write the new address in http.url"
-)
-BROKEN_REDIRECT: Final = "the body of a redirect broke off, so the work may be undone; look at the server's log"
+
+
+class NotFollowed(Exception):
+    """A redirect ends its call. A retry would meet the same redirect, and may repeat the work."""
+
+    def __init__(self, status: int, target: str, why: str) -> None:
+        super().__init__(why)
+        self.status, self.target, self.why = status, target, why
 
 
 class RedirectChain:
@@ -34,9 +36,9 @@ class RedirectChain:
         self.method, self.body = task.method.upper(), task.body
         self.headers = CIMultiDict(task.headers)
         self.headers.update(run_headers)
+        if self.body and "Content-Type" not in self.headers:
+            self.headers["Content-Type"] = _media_type(self.body)
         self.url = self._without_login(url_as_written(task.url), replaces="Authorization" not in self.headers)
-        #: What a redirect has done to the work of the call. Empty: nothing.
-        self.note = ""
         self._private = (*_PRIVATE, *(header.name for header in task.header_references))
         self._hidden = self.url.parts if task.url_reference and task.url_reference.mask else ()
         self._earlier: list[URL] = []
@@ -46,32 +48,33 @@ class RedirectChain:
         return shown_url(self.url, self._hidden) if self._earlier else ""
 
     def follow(self, status: int, location: str) -> None:
-        """Make the target of a redirect the current request. Raises ValueError if it must not be followed."""
+        """Make the target of a redirect the current request. Raises NotFollowed, or ValueError if it is no URL."""
         target = url_as_written(location, self.url)
-        if target.scheme not in (self.url.scheme, "https"):
-            raise ValueError(f"a redirect from {self.url.scheme} to {target.scheme or 'no scheme'} is not followed")
-        if not target.raw_host:
-            raise ValueError("a redirect without a host is not followed")
-        if len(self._earlier) >= HTTP_REDIRECTS_MAX:
-            raise ValueError(f"more than {HTTP_REDIRECTS_MAX} redirects")
+        if why := self._obstacle(status, target):
+            raise NotFollowed(status, shown_url(target, self._hidden) if target.raw_host else "no host", why)
         self._earlier.append(self.url)
-        if self._becomes_get(status, target):
-            if status == 301 and not self._is_within_host(target):
-                self.note = POST_BECAME_GET
-            self.method, self.body = "GET", b""
-            self._remove(*_OF_BODY)
         if not self._is_within_host(target):
             self._remove("Host")
         if (target.scheme, target.raw_host, target.port) != (self.url.scheme, self.url.raw_host, self.url.port):
             self._remove(*self._private)
         self.url = self._without_login(target, replaces=True)
 
-    def _becomes_get(self, status: int, target: URL) -> bool:
-        if status == 301 and self.method == "POST":
-            # A redirect to a URL that this call has already requested is no move: the server points to the result of
-            # the POST. A second POST would repeat the work.
-            return not self._is_within_host(target) or target.with_user(None) in self._earlier
-        return (status == 303 and self.method != "HEAD") or (status == 302 and self.method == "POST")
+    def _obstacle(self, status: int, target: URL) -> str:
+        """Return why a redirect is not followed, or "" if it only moves the request to another address."""
+        if target.scheme not in (self.url.scheme, "https"):
+            return f"it leads from {self.url.scheme} to {target.scheme or 'no scheme'}"
+        if not target.raw_host:
+            return "its address is incomplete"
+        if len(self._earlier) >= HTTP_REDIRECTS_MAX:
+            return f"there were more than {HTTP_REDIRECTS_MAX} redirects"
+        # A 301 to a URL that this call has requested is no move: the server points to the result of the request.
+        is_moved = self._is_within_host(target) and target.with_user(None) not in (*self._earlier, self.url)
+        if status in (307, 308) or (status == 301 and is_moved):
+            return ""
+        return (
+            "it may be a login page; write the final address in http.url, "
+            f"or, if the work is done, add {status} to http.expect.status"
+        )
 
     def _is_within_host(self, target: URL) -> bool:
         """Return whether the target has the host of the current URL, or that of the job's own Host header."""
@@ -92,6 +95,15 @@ class RedirectChain:
         if replaces:
             self.headers["Authorization"] = f"Basic {b64encode(login).decode()}"
         return url.with_user(None)
+
+
+def _media_type(body: bytes) -> str:
+    """Return the type of a body that has none. Servers ignore a body of an unknown type, and still answer with 200."""
+    try:
+        json.loads(body.decode())
+    except (ValueError, RecursionError):
+        return "application/x-www-form-urlencoded"
+    return "application/json"
 
 
 # The URLs of HTTP calls: as they are sent, and as a reason shows them.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -24,14 +25,14 @@ from aiohttp import (
     ConnectionTimeoutError,
     DummyCookieJar,
     ServerDisconnectedError,
-    TCPConnector,
 )
 from yarl import URL
 
 from peercron.core.model.task_kinds import HttpTask
 from peercron.execution.constants import CONNECT_S_MAX, HTTP_BODY_BYTES_MAX, HTTP_HEADER_BYTES_MAX, HTTP_HEADERS_MAX
+from peercron.execution.http_calls.http_connections import STILL_ENCODED, OutsideConnector
 from peercron.execution.http_calls.http_expectations import BodyCheck, KeptBody
-from peercron.execution.http_calls.http_redirects import BROKEN_REDIRECT, REDIRECTS, RedirectChain
+from peercron.execution.http_calls.http_redirects import REDIRECTS, RedirectChain
 from peercron.execution.http_calls.tcp_keepalive import keep_alive
 from peercron.system.net.forward_proxy import ForwardProxy
 from peercron.system.net.tls.extra_authorities import trust_also, trust_host
@@ -72,7 +73,7 @@ def _header(variable: str) -> str:
 def open_session(proxy: ForwardProxy) -> ClientSession:
     """Return a session that opens a new connection for each call, and sends no request twice."""
     return ClientSession(
-        connector=TCPConnector(limit=0, force_close=True, socket_factory=open_socket),
+        connector=OutsideConnector(limit=0, force_close=True, socket_factory=open_socket),
         cookie_jar=DummyCookieJar(),
         middlewares=(_send_once, through(proxy)) if proxy.is_involved else (_send_once,),
         max_line_size=HTTP_HEADER_BYTES_MAX,
@@ -137,6 +138,7 @@ async def send_request(
     Raises:
         aiohttp.ClientError, OSError: the request failed.
         TimeoutError: there was no connection in time.
+        NotFollowed: a redirect would change the request.
         ValueError: the URL, a header, a redirect or the file with certificate authorities is invalid.
     """
     trusted = await asyncio.to_thread(trust_also, task.ca) if task.ca else None
@@ -155,15 +157,13 @@ async def send_request(
             is_followed = response.status in REDIRECTS and response.status not in task.expect_status
             if not is_followed or not (location := response.headers.get("Location")):
                 return await _read_response(response, task, kept, mask)
-            try:
+            with suppress(ClientPayloadError):  # curl follows such a redirect too
                 await read_to_end(response)
-            except ClientPayloadError:  # curl follows such a redirect too
-                chain.note = chain.note or BROKEN_REDIRECT
         chain.follow(response.status, location)
 
 
 async def _read_response(response: ClientResponse, task: HttpTask, kept: KeptBody, mask: Mask = NO_MASK) -> Response:
-    check = BodyCheck(task, response.charset)
+    check = BodyCheck(task, response.charset, response.headers.get(STILL_ENCODED, ""))
     await read_to_end(response, kept.add, check.add)
     status, expected = response.status, task.expect_status
     ok = status in expected if expected else 200 <= status < 300

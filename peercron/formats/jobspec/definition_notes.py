@@ -53,7 +53,6 @@ def probable_mistakes(definition: Definition) -> Iterator[str]:
     yield from _notes_on_flows(definition)
     if isinstance(task, CommandTask):
         yield from _notes_on_command(task, definition.key)
-    yield from notes_on_http(task)
     yield from notes_on_secrets(task)
 
 
@@ -133,37 +132,6 @@ def _notes_on_flows(definition: Definition) -> Iterator[str]:
 def _notes_on_exit_codes(definition: Definition) -> Iterator[str]:
     if definition.exit_codes.retry and not (definition.retry.max or definition.queue):
         yield "exit_codes: the job has no `retry`, so the codes in exit_codes.retry are not retried either"
-
-
-# Notes on an HTTP job whose server may not understand its body.
-
-_FORM = lazy_pattern(rb"[\w.%+\[\]-]+=[^\r\n]*\s*")
-
-
-def notes_on_http(task: Task) -> Iterator[str]:
-    """Yield a note if a form or JSON has no Content-Type. Most servers then ignore the body, and answer with 200."""
-    if not isinstance(task, HttpTask):
-        return
-    names = (*(name for name, _ in task.headers), *(header.name for header in task.header_references))
-    if "content-type" in map(str.lower, names):
-        return
-    if _FORM.fullmatch(task.body):
-        looks, media_type = "a form", "application/x-www-form-urlencoded"
-    elif _is_json(task.body):
-        looks, media_type = "JSON", "application/json"
-    else:
-        return
-    header = f'Content-Type = "{media_type}"'
-    advice = f"in `http.headers`, add {header}" if names else f"in `http`, add headers = {{{header}}}"
-    why = f"it looks like {looks}, but goes as application/octet-stream, which the server may ignore"
-    yield f"http.body: {why}; {advice}"
-
-
-def _is_json(body: bytes) -> bool:
-    try:
-        return isinstance(json.loads(body), dict | list)
-    except (ValueError, RecursionError):
-        return False
 
 
 # Notes on secrets that a job names in a way that is not replaced.

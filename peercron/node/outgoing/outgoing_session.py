@@ -8,6 +8,7 @@ import aiohttp
 
 from peercron.alerts.senders import NoWayOut
 from peercron.core.model.members import Member
+from peercron.execution.http_calls.http_connections import OutsideConnector
 from peercron.execution.http_calls.http_request import NotConnected, open_socket, through
 from peercron.node.port import NodePort
 from peercron.system.net.forward_proxy import ForwardProxy
@@ -26,7 +27,7 @@ def open_session() -> aiohttp.ClientSession:
 def open_outside_session(proxy: ForwardProxy | None) -> aiohttp.ClientSession:
     """Create the HTTP client for alert channels and external watchers. Each of its users limits the time itself."""
     connector, middlewares = (
-        aiohttp.TCPConnector(socket_factory=open_socket),
+        OutsideConnector(socket_factory=open_socket),
         (_mark_unconnected, through(proxy)) if proxy else (),
     )
     return aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(), middlewares=middlewares)

@@ -286,41 +286,23 @@ async def test_time_in_which_the_host_is_suspended_counts(
 
 
 async def test_redirects_are_followed(node: Harness, server: Server) -> None:
-    server.redirect("/1", 302, "/2")
+    server.redirect("/1", 301, "/2")
     server.redirect("/2", 307, f"{server.url}/3?x=y")
     result = await node.run(get(f"{server.url}/1"))
     assert (result.outcome, result.output_tail) == (AttemptState.SUCCEEDED, "hello /3")
 
 
-@pytest.mark.parametrize(
-    ("status", "method"), [(301, "POST"), (302, "GET"), (303, "GET"), (307, "POST"), (308, "POST")]
-)
-async def test_the_status_of_a_redirect_determines_the_next_method(
-    node: Harness, server: Server, status: int, method: str
-) -> None:
+@pytest.mark.parametrize("method", ["POST", "PUT"])
+@pytest.mark.parametrize("status", [301, 307, 308])
+async def test_a_redirected_request_stays_what_it_was(node: Harness, server: Server, status: int, method: str) -> None:
     server.redirect("/1", status, "/2")
-    await node.run(HttpTask("POST", f"{server.url}/1", (("Content-Type", "text/x"),), b"body"))
-    assert [request[0] for request in server.requests] == ["POST", method]
-    content = server.requests[1][2].get("Content-Type"), server.requests[1][3]
-    assert content == (("text/x", b"body") if method == "POST" else (None, b""))
-
-
-@pytest.mark.parametrize(
-    ("method", "status", "following"),
-    [("PUT", 301, "PUT"), ("PUT", 302, "PUT"), ("PUT", 303, "GET"), ("HEAD", 302, "HEAD"), ("HEAD", 303, "HEAD")],
-)
-async def test_other_methods_than_post_change_only_after_the_status_303(
-    node: Harness, server: Server, method: str, status: int, following: str
-) -> None:
-    server.redirect("/1", status, "/2")
-    body = b"body" if method == "PUT" else b""
-    await node.run(HttpTask(method, f"{server.url}/1", (), body))
-    requests = [(request[0], request[3]) for request in server.requests]
-    assert requests == [(method, body), (following, body if following == method else b"")]
+    await node.run(HttpTask(method, f"{server.url}/1", (("Content-Type", "text/x"),), b"body"))
+    sent = [(each[0], each[2]["Content-Type"], each[3]) for each in server.requests]
+    assert sent == [(method, "text/x", b"body")] * 2
 
 
 async def test_a_redirect_loop_fails(node: Harness, server: Server) -> None:
-    server.redirect("/1", 302, "/1")
+    server.redirect("/1", 307, "/1")
     result = await node.run(get(f"{server.url}/1"))
     assert result.outcome is AttemptState.FAILED
     assert f"more than {HTTP_REDIRECTS_MAX} redirects" in result.reason
@@ -329,7 +311,7 @@ async def test_a_redirect_loop_fails(node: Harness, server: Server) -> None:
 
 @pytest.mark.parametrize("target", ["file:///etc/passwd", "ftp://127.0.0.1/x", "javascript:x", "unix:/x"])
 async def test_redirects_to_other_schemes_are_not_followed(node: Harness, server: Server, target: str) -> None:
-    server.redirect("/1", 302, target)
+    server.redirect("/1", 307, target)
     result = await node.run(get(f"{server.url}/1"))
     assert result.outcome is AttemptState.FAILED
     assert "is not followed" in result.reason

@@ -35,7 +35,7 @@ def stored(node: Harness, result: AttemptResult) -> bytes:
     return b"".join(piece.data for piece in read_pieces(node.supervisor.log_path(result.run_id, result.token)))
 
 
-@pytest.mark.parametrize("status", [200, 302, 500])
+@pytest.mark.parametrize("status", [200, 302, 307, 500])
 async def test_a_script_that_stops_when_its_client_hangs_up_does_all_its_work(
     node: Harness, server: Server, status: int
 ) -> None:
@@ -52,7 +52,7 @@ async def test_a_script_that_stops_when_its_client_hangs_up_does_all_its_work(
 
     server.answers["/orders"] = script
     result = await node.run(get(f"{server.url}/orders"))
-    assert (done, result.outcome is AttemptState.SUCCEEDED) == (ORDERS, status != 500)
+    assert (done, result.outcome is AttemptState.SUCCEEDED) == (ORDERS, status in (200, 307))
 
 
 async def test_the_output_has_the_beginning_and_the_end_of_a_long_answer(node: Harness, server: Server) -> None:
@@ -129,17 +129,15 @@ async def test_an_answer_that_breaks_off_is_a_failure(node: Harness, server: Ser
 
 
 @pytest.mark.parametrize("header", ["Content-Length: 50", "Content-Length: 5\r\nContent-Encoding: gzip"])
-async def test_a_redirect_with_a_broken_body_is_followed_with_a_note(
-    node: Harness, server: Server, header: str
-) -> None:
+async def test_a_redirect_with_a_broken_body_is_followed(node: Harness, server: Server, header: str) -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
-        writer.write(f"HTTP/1.1 302 X\r\nLocation: {server.url}/\r\n{header}\r\n\r\nmoved".encode())
+        writer.write(f"HTTP/1.1 307 X\r\nLocation: {server.url}/\r\n{header}\r\n\r\nmoved".encode())
 
     async with serving(answer) as address:
         result = await node.run(get(f"http://{address}/"))
     assert (result.outcome, len(server.requests)) == (AttemptState.SUCCEEDED, 1)
-    assert "; note: the body of a redirect broke off" in result.reason
+    assert result.reason == f"HTTP 200 OK; redirected to {server.url}/"
 
 
 @pytest.mark.parametrize("is_reset", [False, True])

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from peercron.core.limits import NO_RETRY
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import HttpTask
 from peercron.core.reasons.outcomes import outcome_code
@@ -55,30 +56,67 @@ async def test_a_post_stays_one_after_a_301_from_http_to_https(
 async def test_a_redirect_from_https_to_http_is_not_followed(
     node: Harness, server: Server, secure: Server, tmp_path: Path
 ) -> None:
-    secure.redirect("/1", 302, "/2")
-    secure.redirect("/2", 302, server.url)
+    secure.redirect("/1", 307, "/2")
+    secure.redirect("/2", 307, server.url)
     result = await node.run(get(f"{secure.url}/1", ca=str(tmp_path / "ca.pem")))
     assert (result.outcome, len(secure.requests), server.requests) == (AttemptState.FAILED, 2, [])
-    assert "a redirect from https to http is not followed" in result.reason
+    assert "is not followed: it leads from https to http" in result.reason
 
 
 async def test_a_redirect_with_a_login_and_no_host_is_no_internal_error(node: Harness, server: Server) -> None:
-    server.redirect("/", 302, "http://[::1]@")
+    server.redirect("/", 307, "http://[::1]@")
     result = await node.run(get(f"{server.url}/"))
     assert (result.outcome, result.reason) == (AttemptState.FAILED, "the call failed: a URL has a login, but no host")
 
 
-async def test_a_301_to_another_host_turns_a_post_into_a_get_with_a_note(
-    node: Harness, server: Server, other_host: Server
+@pytest.mark.parametrize("method", ["GET", "HEAD", "POST", "PUT"])
+@pytest.mark.parametrize("status", [302, 303])
+async def test_a_request_that_is_sent_to_a_login_page_fails_without_a_retry(
+    node: Harness, server: Server, status: int, method: str
 ) -> None:
+    server.redirect("/work", status, "/login?next=abc")
+    result = await node.run(HttpTask(method, f"{server.url}/work"))
+    assert (result.outcome, result.retry_after_ms, len(server.requests)) == (AttemptState.FAILED, NO_RETRY, 1)
+    assert outcome_code(result.outcome, result.reason) == "http_status"
+    assert f"the redirect to {server.url}/login is not followed" in result.reason
+    assert f"add {status} to http.expect.status" in result.reason
+
+
+async def test_a_redirect_that_the_job_expects_is_a_success(node: Harness, server: Server) -> None:
+    server.redirect("/work", 303, "/done")
+    result = await node.run(HttpTask("POST", f"{server.url}/work", expect_status=(200, 303)))
+    assert (result.outcome, len(server.requests)) == (AttemptState.SUCCEEDED, 1)
+
+
+@pytest.mark.parametrize("method", ["GET", "POST"])
+async def test_a_301_to_another_host_fails(node: Harness, server: Server, other_host: Server, method: str) -> None:
     server.redirect("/", 301, f"{other_host.url}/{'x' * 900}")
-    other_host.reply(f"/{'x' * 900}", reason="y" * 900)
-    result = await node.run(HttpTask("POST", f"{server.url}/", (("Content-Length", "3"),), b"a=1"), timeout_ms=5_000)
-    assert (result.outcome, sent(other_host)) == (AttemptState.SUCCEEDED, [("GET", b"")])
-    assert "; note: a 301 to another host turned the POST into a GET" in result.reason
-    assert f"; redirected to {other_host.url}/xxx" in result.reason
+    result = await node.run(HttpTask(method, f"{server.url}/"))
+    assert (result.outcome, result.retry_after_ms, sent(other_host)) == (AttemptState.FAILED, NO_RETRY, [])
+    assert f"the redirect to {other_host.url}/xxx" in result.reason
+    assert result.reason.endswith("http.expect.status")
     assert len(result.reason) <= REASON_CHARS_MAX
-    assert "note: " not in (await node.run(get(f"{server.url}/"))).reason
+
+
+@pytest.mark.parametrize(
+    ("body", "media_type"),
+    [
+        (b"a=1&b=2", "application/x-www-form-urlencoded"),
+        (b"{a: 1}", "application/x-www-form-urlencoded"),
+        (b"\xff\x00", "application/x-www-form-urlencoded"),
+        (b"[" * 60_000, "application/x-www-form-urlencoded"),
+        (b' {"a": "b=c"}\n', "application/json"),
+        (b"[1]", "application/json"),
+    ],
+    ids=lambda value: value[:9].hex() if isinstance(value, bytes) else "",
+)
+async def test_a_body_without_a_type_goes_as_json_or_as_a_form(
+    node: Harness, server: Server, body: bytes, media_type: str
+) -> None:
+    await node.run(HttpTask("POST", server.url, body=body))
+    await node.run(HttpTask("POST", server.url, (("content-type", "text/x"),), body))
+    types = [{name.lower(): value for name, value in request[2].items()}["content-type"] for request in server.requests]
+    assert (types, sent(server)) == ([media_type, "text/x"], [("POST", body)] * 2)
 
 
 async def test_the_host_header_of_a_job_names_its_host(node: Harness, server: Server, other_host: Server) -> None:
@@ -89,8 +127,8 @@ async def test_the_host_header_of_a_job_names_its_host(node: Harness, server: Se
 
 async def test_a_301_to_the_same_url_does_not_repeat_the_post(node: Harness, server: Server) -> None:
     server.redirect("/", 301, "/")
-    await node.run(HttpTask("POST", server.url, body=b"a=1"))
-    assert sent(server)[:2] == [("POST", b"a=1"), ("GET", b"")]
+    result = await node.run(HttpTask("POST", server.url, body=b"a=1"))
+    assert (sent(server), result.retry_after_ms) == ([("POST", b"a=1")], NO_RETRY)
 
 
 @pytest.mark.parametrize(
@@ -100,7 +138,7 @@ async def test_a_301_to_the_same_url_does_not_repeat_the_post(node: Harness, ser
 async def test_a_redirected_attempt_names_its_end_without_credentials(
     node: Harness, server: Server, answer: dict, expected: dict, code: str
 ) -> None:
-    server.redirect("/work", 302, server.url.replace("//", "//ann:pw@") + "/login?token=abc#top")
+    server.redirect("/work", 307, server.url.replace("//", "//ann:pw@") + "/login?token=abc#top")
     server.reply("/login", **answer)
     result = await node.run(get(f"{server.url}/work", **expected))
     assert result.reason.endswith(f"; redirected to {server.url}/login")
@@ -108,7 +146,7 @@ async def test_a_redirected_attempt_names_its_end_without_credentials(
 
 
 async def test_an_attempt_that_is_ended_names_where_it_was(node: Harness, server: Server) -> None:
-    server.redirect("/work", 302, "/slow")
+    server.redirect("/work", 307, "/slow")
     server.hang("/slow")
     key = node.launch(get(f"{server.url}/work"))
     await until(lambda: len(server.requests) == 2)
@@ -126,6 +164,6 @@ async def test_the_end_shows_no_segment_of_a_secret_url(node: Harness, server: S
 
 @pytest.mark.parametrize("location", ["http://[", "https:", "https:///x", "http://127.0.0.1:port/"])
 async def test_an_invalid_location_is_a_failure(node: Harness, server: Server, location: str) -> None:
-    server.redirect("/", 302, location)
+    server.redirect("/", 307, location)
     result = await node.run(get(f"{server.url}/"))
-    assert outcome_code(result.outcome, result.reason) == "call_failed"
+    assert outcome_code(result.outcome, result.reason) in ("call_failed", "http_status")

@@ -157,10 +157,10 @@ def with_item(state: ClusterState, run: Run, task: Task) -> tuple[Task, dict[str
 def _with_body(task: HttpTask, item: Item) -> HttpTask:
     """Return the task with the payload as its body.
 
-    A JSON payload gets a content type if the task has none, because many services require this.
+    It gets the type of the payload, unless the task has a type.
     """
-    has_type = item.binary or any(name.lower() == "content-type" for name, _ in task.headers)
-    typed = () if has_type else (("Content-Type", "application/json"),)
+    has_type = any(name.lower() == "content-type" for name, _ in task.headers)
+    typed = () if has_type else (("Content-Type", "application/octet-stream" if item.binary else "application/json"),)
     return replace(task, body=item.payload, headers=(*task.headers, *typed))
 
 
