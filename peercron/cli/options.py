@@ -218,9 +218,13 @@ def name_and_value(text: str, flag: str, form: str = "NAME=VALUE") -> tuple[str,
 yes_option = click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
 
 
+def can_ask() -> bool:
+    return sys.stdin.isatty()
+
+
 def confirm(question: str, *, yes: bool) -> None:
     """Ask the user, and abort unless the answer is yes. With --yes or without a terminal, go on without asking."""
-    if not yes and sys.stdin.isatty():
+    if not yes and can_ask():
         *lines, last = question.split("\n")
         if os.isatty(2):  # the question goes to stderr
             lines = [part for line in lines for part in wrap(line, shutil.get_terminal_size().columns)]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import time
 from pathlib import Path
 
@@ -43,9 +42,9 @@ async def test_neither_a_login_page_nor_bytes_after_an_answer_repeat_the_work(tm
 
     async with serving(talk) as address:
         with cluster_in(tmp_path, size=1) as cluster:
-            for name, state in (("login", "failed"), ("php", "succeeded")):
+            for name, status in (("login", 1), ("php", 0)):
                 job = {"name": name, "http": {"url": f"http://{address}/{name}"}, "retry": {"max": 2, "base": "1ms"}}
                 cluster.add_job(job)
-                ran = await asyncio.to_thread(cli, cluster, "job", "run", name, "--wait", "-o", "json")
-                assert json.loads(ran.stdout)["state"] == state
+                ran = await asyncio.to_thread(cli, cluster, "job", "run", name, "--follow")
+                assert ran.returncode == status, ran.stderr
     assert asked == list(answers)

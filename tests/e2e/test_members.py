@@ -49,7 +49,7 @@ def cli(cluster: Cluster, *args: str) -> subprocess.CompletedProcess[str]:
 
 
 def remove(cluster: Cluster, name: str) -> None:
-    result = cli(cluster, "member", "remove", name)
+    result = cli(cluster, "member", "remove", name, "--yes")
     assert result.returncode == 0, result.stderr
 
 

@@ -38,7 +38,7 @@ def test_the_run_of_a_removed_member_moves_at_once(tmp_path: Path) -> None:
 
         wait_for(lambda: states() == ["started"], "the start")
         holder = cluster[cluster.runs("long")[0]["attempts"][0]["node"]]
-        assert cli(cluster, "member", "remove", holder.name).returncode == 0
+        assert cli(cluster, "member", "remove", holder.name, "--yes").returncode == 0
         assert wait_until_ended(holder)[0] == 2
         wait_for(lambda: states() == ["lost", "started"], "the second attempt")
         wait_for(lambda: len(cluster.alive_nodes[0].status()["members"]) == 2, "the cluster to forget the member")

@@ -55,7 +55,7 @@ def test_a_removal_ends_the_drain(tmp_path: Path) -> None:
     with cluster_in(tmp_path, flags=("--rejoin",)) as cluster:
         node, other, _ = cluster.nodes
         cluster.request("POST", "/v1/members/n1:drain")
-        assert peercron(other, "member", "remove", "n1").returncode == 0
+        assert peercron(other, "member", "remove", "n1", "--yes").returncode == 0
         assert node.process is not None
         node.process.wait(START_S)
         start(node)
@@ -164,7 +164,7 @@ def test_the_histories_are_merged_if_the_old_majority_has_gone_on(
         assert recorded(node)[0] == all_jobs
         wait_for(lambda: recorded(node)[1] == all_jobs, "the audit log of the new cluster")
         assert peercron(survivor, "member", "drain", "n2", "--wait").returncode == 0
-        assert peercron(survivor, "member", "remove", "n2").returncode == 0
+        assert peercron(survivor, "member", "remove", "n2", "--yes").returncode == 0
         assert node.process.wait(START_S) == 2
         assert "because of --rejoin" not in node.log_text()
         assert recorded(survivor) == (all_jobs, all_jobs)

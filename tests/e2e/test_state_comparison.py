@@ -52,7 +52,7 @@ def test_a_leader_with_a_changed_state_is_named_and_replaced(tmp_path) -> None:
             assert "peercron member remove n3 #" in shown.output
         assert b'peercron_problems{problem="diverged"} 1.0' in good.get("/metrics")
 
-        assert peercron("member", "remove", "n3").exit_code == 0
+        assert peercron("member", "remove", "n3", "--yes").exit_code == 0
         wait_for(lambda: not odd.alive, "the removed node to stop")
         cluster.remove_node(odd)
         odd.data_dir.rename(tmp_path / "aside")

@@ -11,7 +11,7 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.cluster import handover
-from peercron.cli.options import Options, common, confirm, options_of, yes_option
+from peercron.cli.options import Options, can_ask, common, confirm, options_of, yes_option
 from peercron.cli.output import Column, Row, print_line, print_message, print_record, print_rows, short_duration
 from peercron.cli.service_steps import print_steps
 from peercron.errors import PeercronError, Refused
@@ -21,7 +21,7 @@ from peercron.system.service_steps import JOIN, JOIN_ANEW
 from peercron.units import counted
 
 if TYPE_CHECKING:
-    from peercron.formats.api.members import Handover, MemberView
+    from peercron.formats.api.members import MemberView
 
 #: Pause between two questions of `drain --wait`.
 DRAIN_POLL_S: Final = 0.5
@@ -133,8 +133,8 @@ def add(address: str, role: str | None, name: str | None) -> None:
 def remove(name: str, yes: bool) -> None:
     """Remove a member, or withdraw an invitation. NAME may also be an id or an address.
 
-    The member first hands over the outputs and the history that only it has. If it cannot, the command says what is
-    lost. Then the node stops, and other nodes take over its runs. A leader first transfers its leadership.
+    The member first hands over the outputs and the history that only it has. If it cannot, the command asks, and a
+    script needs --yes. Then the node stops, and other nodes take over its runs. A leader first hands on its leadership.
     """
     from peercron.formats.api import members as api
     from peercron.formats.api.endpoint import NoQuery
@@ -142,14 +142,18 @@ def remove(name: str, yes: bool) -> None:
     options, word = options_of(), checked_name("member", name)
     left = handover.ask(options, word)
     is_copying = left is not None and left["state"] == "copying"
-    cost = f"{left['detail']}; it will hand these over first\n" if left and is_copying else _loss(left)
-    confirm(f"{cost}remove {name} from the cluster?", yes=yes)
+    if left is None or left["state"] == "done":
+        confirm(f"remove {name} from the cluster?", yes=yes)
+    elif is_copying:
+        confirm(f"{left['detail']}; it will hand these over first\nremove {name} from the cluster?", yes=yes)
+    else:
+        _confirm_loss(name, left["detail"], yes=yes)
     with ExitStack() as undo:
         if left and is_copying:
             undo.enter_context(_drained(options, left["name"]))
             left = handover.wait(options, word, left)
             if left["state"] != "done":
-                confirm(f"the handover has stopped: {_loss(left)}remove {name} all the same?", yes=yes)
+                _confirm_loss(name, f"the handover has stopped: {left['detail']}", yes=yes)
         answer = options.call(api.REMOVE, NoQuery(), {"name": word})
     if left is not None and left["state"] != "done":
         print_line(f"warning: {left['detail']}; these stay in its data directory, and the cluster lacks them", err=True)
@@ -163,9 +167,12 @@ def remove(name: str, yes: bool) -> None:
         print_message(options, f"the invitation of {answer['uninvited']} is withdrawn")
 
 
-def _loss(left: Handover | None) -> str:
-    """Return a line that says what the removal of a member would lose, or ""."""
-    return f"{left['detail']}; the cluster would lose these\n" if left and left["state"] != "done" else ""
+def _confirm_loss(name: str, detail: str, *, yes: bool) -> None:
+    """Go on only if a person has accepted that the cluster loses what this member has not handed over."""
+    loss = f"{detail}; the cluster would lose these"
+    if not yes and not can_ask():
+        raise click.UsageError(f"{name} is not removed: {loss}; to remove it all the same, add --yes")
+    confirm(f"{loss}\nremove {name} all the same?", yes=yes)
 
 
 @contextmanager

@@ -210,7 +210,7 @@ def test_remove_names_the_loss_when_the_handover_stalls(
 @pytest.mark.usefixtures("handovers")
 def test_remove_says_that_an_offline_member_hands_nothing_over(cluster: Shell) -> None:
     done(cluster.node.state, ExpireSession("id-n2", 1))
-    removed = cluster("member", "remove", "n2")
+    removed = cluster("member", "remove", "n2", "--yes")
     assert (removed.exit_code, "n2 is offline, so it cannot hand over" in removed.stderr) == (0, True)
 
 
@@ -219,7 +219,21 @@ def test_a_witness_hands_over_its_history_too(cluster: Shell, handovers: list[On
     rows["id-n1"] = replace(rows["id-n1"], info=replace(rows["id-n1"].info, role=Role.WITNESS))
     handovers.append(OnlyHere(audit_entries=5))
     assert "warning: only n1 has 5 audit entries" in cluster("member", "drain", "n1", "--wait").stderr
-    assert "warning: only n1 has 5 audit entries" in cluster("member", "remove", "n1").stderr
+    assert "warning: only n1 has 5 audit entries" in cluster("member", "remove", "n1", "--yes").stderr
+
+
+@pytest.mark.parametrize("obstacle", ["stalled", "blocked", "offline"])
+def test_a_script_needs_yes_to_remove_a_member_with_the_only_copy(
+    cluster: Shell, handovers: list[OnlyHere], obstacle: str
+) -> None:
+    state, name = cluster.node.state, "n2" if obstacle == "offline" else "n1"
+    handovers.append(OnlyHere(3))
+    if obstacle != "stalled":
+        done(state, DrainMember("id-n2", True) if obstacle == "blocked" else ExpireSession("id-n2", 1))
+    refused = cluster("member", "remove", name)
+    assert (refused.exit_code, f"id-{name}" in state.seats, f"id-{name}" in state.drained) == (2, True, False)
+    assert f"{name} is not removed: " in refused.stderr
+    assert "--yes" in refused.stderr
 
 
 def test_drain_says_at_once_that_members_with_tokens_need_a_secret(

@@ -64,7 +64,7 @@ def test_a_task_gets_its_item_in_variables_and_a_job_class_as_arguments(
     [
         (False, (), (("Content-Type", "application/json"),)),
         (False, (("content-type", "text/x"),), (("content-type", "text/x"),)),
-        (True, (), ()),
+        (True, (), (("Content-Type", "application/octet-stream"),)),
     ],
 )
 def test_an_http_task_without_a_body_sends_the_item(
