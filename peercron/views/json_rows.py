@@ -22,7 +22,6 @@ from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.queues.item_runs import item_of
 from peercron.core.queries.runs.incoming_payloads import payload_of
 from peercron.core.queries.runs.lookups import find_entry, find_run, last_entry
-from peercron.core.queries.runs.notes import notes_of
 from peercron.core.queries.runs.params import shown_params
 from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import attempt_code, outcome_code
@@ -96,8 +95,6 @@ def run_view(state: ClusterState, run: Run, now_ms: int = 0) -> RunView:
     }
     if error := error_line_of(run).text:
         view["error"] = error
-    if note := notes_of(state, run):
-        view["note"] = note
     if run.revision_number:
         view["revision_number"] = run.revision_number
     if item := item_of(state, run):

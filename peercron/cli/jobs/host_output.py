@@ -15,7 +15,6 @@ from peercron.cli.output import in_zone, print_data_line, print_line, print_rows
 from peercron.cli.pagination import pages
 from peercron.cli.terminal.job_output import plain_output, plain_reason
 from peercron.client.outputs import OutputReader, Patience, read_output, text_of
-from peercron.core.run_notes import notes_in
 from peercron.errors import NoLeader, PeercronError, Unreachable
 from peercron.formats.api import routes
 
@@ -88,8 +87,6 @@ class HostOutput:
         self._states[shard["id"]] = shard["state"]
         if self._options.output in ("table", "wide"):
             _print_lines(node, output)
-            if attempt and shard["state"] == "succeeded" and (note := notes_in(attempt["reason"])):
-                print_line(f"{node}: {note}", err=True)
             output = b""
         row = {"id": shard["id"], "node": node, "state": shard["state"], "reason": shard["reason"]}
         self._report(row, attempt["exit_code"] if attempt else None, output)

@@ -19,7 +19,6 @@ from peercron.cli.jobs.run_shards import LABEL_WIDTH, element_name, summary_line
 from peercron.cli.options import Options
 from peercron.cli.output import in_zone, print_line
 from peercron.client.outputs import GIVE_UP_S, PASSING, PAUSE_S, OutputReader, Patience, read_output, text_of
-from peercron.core.run_notes import notes_in
 from peercron.formats.api import routes
 from peercron.formats.api.routes import Route
 
@@ -53,7 +52,6 @@ def follow_run(options: Options, run_id: str, wait_s: float | None) -> int:
         print_line(f"run {run_id} continues; follow its output with: peercron run logs -f {run_id}", err=True)
         return WAITED_TOO_LONG
     _print_failure(run)
-    _print_notes(run)
     if options.for_people and sys.stderr.isatty():
         _print_silent_success(run)
     return run_exit_code(run) or (OK if is_whole else DEGRADED)
@@ -206,13 +204,6 @@ def _print_failure(run: RunView) -> None:
     """Print the state and the reason of a run that has ended without success."""
     if run["finished_at"] is not None and run["state"] != "succeeded":
         print_line(f"run {run['id']}: {run['state']}{': ' if run['reason'] else ''}{in_zone(run['reason'])}", err=True)
-
-
-def _print_notes(run: RunView) -> None:
-    """Print the notes of a run that has succeeded. A failure has them in its reason."""
-    for attempt in run["attempts"][-1:] if run["state"] == "succeeded" else ():
-        if note := notes_in(attempt["reason"]):
-            print_line(f"run {run['id']} on {attempt['node']}: {note}", err=True)
 
 
 def _print_silent_success(run: RunView) -> None:

@@ -32,7 +32,6 @@ from peercron.cli.output import (
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_parameters
 from peercron.cli.terminal.job_output import plain_output
-from peercron.core.run_notes import split_notes
 from peercron.formats.api import routes
 from peercron.units import counted
 from peercron.views.problems.repair_texts import repair_text
@@ -193,7 +192,7 @@ def show(run_id: str) -> None:
         ("not before", in_zone(row["not_before"])),
         ("finished", in_zone(row["finished_at"])),
         ("checkpoint", counted(row["checkpoint_bytes"], "byte") if row.get("checkpoint_bytes") else ""),
-        *((f"attempt {attempt['n']}", _attempt(attempt, row["reason"])) for attempt in row["attempts"]),
+        *((f"attempt {attempt['n']}", _attempt(attempt)) for attempt in row["attempts"]),
         ("attempts", _old_attempts(row)),
         *_shard_lines(row),
         ("contenders", ", ".join(row.get("asked", ()))),
@@ -242,16 +241,13 @@ def _shard(shard: ShardView) -> str:
     return _attempt(shard["attempt"])
 
 
-def _attempt(attempt: AttemptView, run_reason: str = "") -> str:
-    """Describe an attempt, without the long notes that the reason of the run has too."""
-    before, notes = split_notes(attempt["reason"])
-    reason = before if notes and notes in run_reason else attempt["reason"]
+def _attempt(attempt: AttemptView) -> str:
     code = f", exit {attempt['exit_code']}" if attempt["exit_code"] is not None else ""
     times = in_zone(" – ".join(filter(None, (attempt["started_at"], attempt["finished_at"]))))
     times = times.replace(f" {options_of().zone.name} – ", " – ")
     code += ", disconnected" if attempt.get("disconnected") else ""
     text = f"{attempt['state']} on {attempt['node']}{code}, token {attempt['token']}  {times}"
-    if why := "; ".join(filter(None, (reason, attempt["note"]))):
+    if why := "; ".join(filter(None, (attempt["reason"], attempt["note"]))):
         text += f"  ({in_zone(why)})"
     if peak_bytes := attempt.get("peak_bytes"):
         text += f"  CPU {short_duration(attempt['cpu_ms'] or 0)}, memory {bytes_text(peak_bytes)}"

@@ -68,19 +68,6 @@ class Repeats:
 
 
 @as_struct
-class NotedRuns:
-    """The runs of one job that have succeeded with a note; see `run_notes`."""
-
-    job_key: str
-    runs: int
-    #: The last of them.
-    run_id: str
-    slot_ms: int
-    ended_ms: int
-    reason: str
-
-
-@as_struct
 class Incident:
     """An event that can explain why runs failed, such as the loss of a member."""
 

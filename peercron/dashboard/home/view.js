@@ -17,7 +17,6 @@ import { empty } from "../parts/states.js";
 import { dotted, nameLink, stateIcon, time } from "../parts/status.js";
 import { chartCard, nextCard, runningCard } from "./activity.js";
 import { pageOf } from "./kinds.js";
-import { notesCard } from "./notes.js";
 import { problemBlock } from "./problem.js";
 
 /** @typedef {{found: Api.Problems, activity: import("./activity.js").Result}} Data */
@@ -119,7 +118,7 @@ function draw({ found, activity }) {
       h(
         "div",
         { class: "columns" },
-        h("div", { class: "stack" }, problemsCard(found), notesCard(found), chart),
+        h("div", { class: "stack" }, problemsCard(found), chart),
         h("div", { class: "stack" }, runningCard(activity), nextCard(activity)),
       ),
     ),
@@ -159,11 +158,11 @@ function repeatsText({ repeated }) {
 
 /** @param {Api.Problems} found */
 function countsText(found) {
-  const { counts, noted, retries_asked = 0, history_error } = found;
+  const { counts, retries_asked = 0, history_error } = found;
   const { succeeded = 0, failed = 0, timed_out = 0, lost = 0, missed = 0, skipped = 0 } = counts;
   const failures = failed - retries_asked + timed_out + lost;
   const parts = [
-    `${counted(succeeded, "run")} succeeded${noted ? ` (${numberText(noted)} with a note)` : ""}`,
+    `${counted(succeeded, "run")} succeeded`,
     failures && `${numberText(failures)} failed`,
     retries_asked && `${numberText(retries_asked)} asked for a retry`,
     missed && `${counted(missed, "was", "were")} missed`,

@@ -159,11 +159,10 @@ function phoneMenu(/** @type {RunData} */ data, /** @type {Log} */ log) {
 /** @param {RunData} data @param {Log} log */
 function mainPane(data, log) {
   const { run, attempt } = data;
-  const { not_before, finished_at, reason, note, state } = run;
+  const { not_before, finished_at, reason, state } = run;
   const [away] = disconnected(data);
   const remark = dotted(
-    !away && reason !== attempt?.reason && !(note && reason.endsWith(note)) && capitalized(reason),
-    note && `Note: ${note}`,
+    !away && reason !== attempt?.reason && capitalized(reason),
     !finished_at && not_before && toMs(not_before) > now() && ["Not before ", time(not_before)],
     away && [
       `${away.node} does not answer, and the attempt may still run there. It moves at `,
@@ -176,7 +175,7 @@ function mainPane(data, log) {
     const step = data.job && linkButton("Open the job", href("job", run.job));
     return empty({ icon: lookOf(state).shape, title, text: remark }, step);
   }
-  const tone = away || note ? "warn" : lookOf(state).tone;
+  const tone = away ? "warn" : lookOf(state).tone;
   return [
     remark.length > 0 &&
       h(

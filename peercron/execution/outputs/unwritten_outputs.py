@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from peercron.core.run_notes import OUTPUT_LOST, split_notes
+from peercron.core.run_notes import OUTPUT_LOST
 from peercron.execution.outputs.missing_files import UNWRITTEN
 
 if TYPE_CHECKING:
@@ -16,6 +16,6 @@ UNWRITTEN_LINE: Final = f"... {UNWRITTEN} ...\n".encode()
 
 def text_in_place_of_file(result: AttemptResult) -> bytes:
     """Return what to mail if the output has no file, or an empty one. Empty: the disk has refused nothing."""
-    if OUTPUT_LOST not in split_notes(result.reason)[1]:
+    if OUTPUT_LOST not in result.reason:
         return b""
     return f"... {UNWRITTEN}; this is its end ...\n{result.output_tail}".encode(errors="replace")

@@ -169,7 +169,7 @@ class AuditCopy(TypedDict):
     recoveries: Count
 
 
-_TROUBLES: Final = (KINDS.keys() - {"node_lost", "no_leader"}) | {"lost", "running", "history", "repeated", "note"}
+_TROUBLES: Final = (KINDS.keys() - {"node_lost", "no_leader"}) | {"lost", "running", "history", "repeated"}
 
 
 class ReportTrouble(TypedDict):
@@ -179,9 +179,9 @@ class ReportTrouble(TypedDict):
         for a long time, a "lost" node, or a node that was "away" and is back, a "history" that lacks a part of the
         period, an "unfinished" step of a flow, or a step that a user has "stopped" by a pause or a cancel; a node
         with "disconnected" attempts; "repeated" runs of a job, which began more than once or may have;
-        a "note" on runs of a job that have succeeded; other values are kinds of open problems
+        other values are kinds of open problems
     name: the job, queue, node or cluster
-    at: for "failed", "missed", "waiting", "unfinished", "stopped", "repeated" and "note": the time of the slot;
+    at: for "failed", "missed", "waiting", "unfinished", "stopped" and "repeated": the time of the slot;
         for "running": the start of the run; for all other kinds: when the trouble began
     count: how often it happened: for example, how many slots of the job failed
     command: a command that helps; empty: there is none
@@ -218,7 +218,6 @@ class Report(TypedDict):
     """A report of the runs, slots and nodes in a period.
 
     counts: number of runs and slots with each outcome
-    noted: number of the runs that have succeeded with a note; `troubles` names the 100 jobs with the newest ones
     retries_asked: number of the failed runs whose call has raised RetryLater, and runs again; they are no troubles
     jobs: how many jobs had runs or slots
     wrong: whether something needs attention
@@ -231,7 +230,6 @@ class Report(TypedDict):
     until: Instant
     counts: dict[str, Count]
     repeated: NotRequired[RepeatedRuns]
-    noted: NotRequired[Count]
     retries_asked: NotRequired[Count]
     jobs: Count
     wrong: bool

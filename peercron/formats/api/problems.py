@@ -133,21 +133,6 @@ class EndedProblem(TypedDict):
     reason: str
 
 
-class JobNotes(TypedDict):
-    """The runs of a job that have succeeded, although peercron has ended, cut or changed a part of their work.
-
-    subject: the job
-    at: the slot of the last of them, which is `run`
-    reason: the notes of that run
-    """
-
-    subject: str
-    at: Instant
-    count: Count
-    run: str
-    reason: str
-
-
 class Problems(TypedDict):
     """The open problems, and those that have ended with no work left undone.
 
@@ -162,8 +147,6 @@ class Problems(TypedDict):
     counts: number of the runs and slots of the period with each outcome; empty if the history cannot be read
     repeated: missing if the history cannot be read
     retries_asked: number of the failed runs of the period whose call has raised RetryLater, and runs again
-    noted: number of the runs of the period that have succeeded with a note; missing if the history cannot be read
-    notes: the 100 jobs with the newest notes
     history_error: why this node cannot read its history; empty: it can
     """
 
@@ -178,9 +161,7 @@ class Problems(TypedDict):
     more_ended: bool
     counts: dict[str, Count]
     repeated: NotRequired[RepeatedRuns]
-    noted: NotRequired[Count]
     retries_asked: NotRequired[Count]
-    notes: NotRequired[list[JobNotes]]
     history_error: str
 
 

@@ -219,7 +219,6 @@ class RunView(TypedDict):
     mode: how the nodes share the run; null: the job was deleted, or only the history has the run
     output_tail: the end of the last attempt's output
     error: the line of the output that says why the run has failed, timed out or was lost; missing: there is none
-    note: if the run has succeeded, what peercron has ended, cut or changed of its work; missing: nothing
     queue: the queue of the item that this run processes or waits for
     parent: the run that this is a shard of
     element: for a shard of a run with `for_each`, the value of its param
@@ -256,7 +255,6 @@ class RunView(TypedDict):
     output_tail: str
     flow: str
     error: NotRequired[str]
-    note: NotRequired[str]
     queue: NotRequired[Key]
     item: NotRequired[Number | None]
     payload: NotRequired[PayloadView]

@@ -7,13 +7,13 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from peercron.core.model.history_rows import HistoryRow, Incident, NotedRuns, Repeats
+from peercron.core.model.history_rows import HistoryRow, Incident, Repeats
 from peercron.core.model.runs import RunState
 from peercron.core.struct_rows import as_struct
 from peercron.first_use import lazy_pattern
 from peercron.node.history.history_file import OWN_FLOW, DroppedRuns, Gap
 from peercron.node.history.ranges import Range
-from peercron.node.history.schema import IS_NOTED, MAY_BE_REPEATED, OUTCOMES, UNSERVED, columns_of_jobs
+from peercron.node.history.schema import MAY_BE_REPEATED, OUTCOMES, UNSERVED, columns_of_jobs
 from peercron.node.history.visible_rows import runs_around
 from peercron.system.text.terminal_text import last_shown_line
 
@@ -278,21 +278,6 @@ def count_repeats(connection: sqlite3.Connection, since_ms: int, until_ms: int) 
     return [
         Repeats(key, bool(is_certain), runs, f"{uid}/{name or slot_ms}", slot_ms)
         for key, is_certain, runs, uid, name, slot_ms in found
-    ]
-
-
-def count_noted(connection: sqlite3.Connection, since_ms: int, until_ms: int) -> list[NotedRuns]:
-    """Count for each job the runs that ended in this period, and have succeeded with a note."""
-    found = connection.execute(
-        "SELECT key, count, uid, name, slot_ms, last_ms, reason FROM"  # noqa: S608
-        " (SELECT job, slot_ms, name, COUNT(*) AS count, MAX(ended_ms) AS last_ms"
-        f" FROM main.runs INDEXED BY notes_by_end WHERE ended_ms BETWEEN ? AND ? AND {IS_NOTED} GROUP BY job)"
-        " CROSS JOIN jobs ON jobs.id = job CROSS JOIN main.runs USING (job, slot_ms, name)",
-        (since_ms, until_ms),
-    )
-    return [
-        NotedRuns(key, runs, f"{uid}/{name or slot_ms}", slot_ms, ended_ms, reason)
-        for key, runs, uid, name, slot_ms, ended_ms, reason in found
     ]
 
 

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from peercron.core import run_notes
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
 from peercron.node.history import audit_table, forks
 from peercron.node.history.limits import CACHE_KIB
@@ -56,10 +55,6 @@ CREATE TABLE gaps (
 
 #: Selects the runs that began more than once, or may have. Older releases leave `is_repeated` NULL: unknown.
 MAY_BE_REPEATED: Final = "attempts > 1 AND is_repeated IS NOT 0"
-#: Selects the runs that have succeeded with a note.
-IS_NOTED: Final = "outcome = 0 AND reason <> '' AND ({})".format(
-    " OR ".join(f"instr(reason, '{text}')" for text in (*run_notes.BEGINNINGS, *run_notes.CODES))
-)
 #: Most runs end within this time after their slot, so the primary key finds them. An index has the few others.
 PROMPT_MS: Final = 3_600_000
 IS_PROMPT: Final = f"ended_ms - slot_ms BETWEEN 0 AND {PROMPT_MS}"
@@ -79,7 +74,7 @@ def add_late_columns(connection: sqlite3.Connection) -> None:
         if not connection.execute("SELECT 1 FROM pragma_table_info('runs') WHERE name = ?", (name,)).fetchone():
             connection.execute(f"ALTER TABLE runs ADD COLUMN {name} {declaration}")
     connection.execute(f"CREATE INDEX IF NOT EXISTS repeats_by_end ON runs (ended_ms) WHERE {MAY_BE_REPEATED}")
-    connection.execute(f"CREATE INDEX IF NOT EXISTS notes_by_end ON runs (ended_ms) WHERE {IS_NOTED}")
+    connection.execute("DROP INDEX IF EXISTS notes_by_end")  # of release 0.7.0
     connection.execute(f"CREATE INDEX IF NOT EXISTS belated_by_job ON runs (job, ended_ms) WHERE NOT ({IS_PROMPT})")
 
 

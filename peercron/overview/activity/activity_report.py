@@ -18,7 +18,7 @@ from peercron.node.history.merged_runs import ends_of_live_runs
 from peercron.node.history.queries import Window, count_asked_retries, count_jobs, count_outcomes
 from peercron.node.history.slot_outcomes import usual_durations
 from peercron.node.port import NodePort
-from peercron.overview.activity.remarkable_runs import notes_since, repeats_since, repeats_view
+from peercron.overview.activity.repeated_runs import repeats_since, repeats_view
 from peercron.overview.activity.running import oldest_running, slow_runs
 from peercron.overview.problems.problem_list import problems_of
 from peercron.system.cooperative_iteration import (
@@ -28,7 +28,7 @@ from peercron.system.cooperative_iteration import (
     list_cooperatively,
 )
 from peercron.views.json_rows import instant
-from peercron.views.problems.activity_report import RUNNING_NAMED, note_line, problem_line, repeat_lines, running_lines
+from peercron.views.problems.activity_report import RUNNING_NAMED, problem_line, repeat_lines, running_lines
 from peercron.views.problems.problem import ListedProblem
 
 #: Of the problems that the history does not give, the report has at most this many of each kind, the oldest first.
@@ -60,8 +60,6 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
     lines = await list_cooperatively(problem_line(node.state, problem, since_ms) for problem in named)
     repeats = await repeats_since(node, since_ms, now_ms)
     lines += repeat_lines(repeats)
-    notes = await notes_since(node, since_ms, now_ms)
-    lines += map(note_line, notes.named)
     lines += running_lines(node.state, longest, slow, past["usual"], now_ms)
     lines += unknown_lines(node, past["unknown"], since_ms)
     running = await filter_cooperatively(_is_running, node.state.runs.values())
@@ -74,7 +72,6 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
         "until": instant(now_ms),
         "counts": past["counts"] | {"running": len(running)},
         "repeated": repeats_view(repeats),
-        "noted": notes.runs,
         "retries_asked": past["retries_asked"],
         "jobs": past["jobs"],
         "wrong": any(line.is_wrong for line in lines),

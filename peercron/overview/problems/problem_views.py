@@ -29,7 +29,7 @@ from peercron.formats.service_steps import step_views
 from peercron.node.history.queries import count_asked_retries, count_outcomes
 from peercron.node.history.slot_outcomes import Usual
 from peercron.node.port import NodePort
-from peercron.overview.activity.remarkable_runs import notes_since, repeats_since, repeats_view
+from peercron.overview.activity.repeated_runs import repeats_since, repeats_view
 from peercron.overview.activity.running import usual_of
 from peercron.overview.jobs.job_summaries import recent_slots
 from peercron.overview.problems.problem_groups import Cause, Groups, group_problems
@@ -43,7 +43,6 @@ from peercron.system.cooperative_iteration import (
 from peercron.system.text.error_lines import with_error_line
 from peercron.units import counted
 from peercron.views.json_rows import instant
-from peercron.views.problems.activity_report import ReportLine, note_line
 from peercron.views.problems.advice import Advice, advice_for, repair_of_edit
 from peercron.views.problems.problem import AWAY, DISCONNECTED, ListedProblem, Standing, error_of, wording_of
 from peercron.views.problems.problem_list import FOLLOW_FROM_FAILURES
@@ -89,19 +88,7 @@ async def problems_view(node: NodePort, found: ProblemList, now_ms: int, query: 
         view["retries_asked"] = await node.history.ask(
             partial(count_asked_retries, since_ms=found.since_ms, until_ms=now_ms)
         )
-        notes = await notes_since(node, found.since_ms, now_ms)
-        view["noted"], view["notes"] = notes.runs, [_note_view(note_line(each)) for each in notes.named]
     return view
-
-
-def _note_view(line: ReportLine) -> api.JobNotes:
-    return {
-        "subject": line.name,
-        "at": instant(line.at_ms),
-        "count": line.count,
-        "run": line.run_id,
-        "reason": line.why,
-    }
 
 
 async def _counts(node: NodePort, since_ms: int, now_ms: int) -> dict[str, int]:

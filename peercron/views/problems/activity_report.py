@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
-from peercron.core.model.history_rows import NotedRuns, Repeats
+from peercron.core.model.history_rows import Repeats
 from peercron.core.model.runs import RunState
-from peercron.core.reasons import code_of, words
-from peercron.core.run_notes import notes_in
+from peercron.core.reasons import code_of
 from peercron.core.struct_rows import as_struct
 from peercron.system.text.error_lines import with_error_line
 from peercron.units import span
@@ -33,7 +32,7 @@ REPEATS_NAMED: Final = 20
 
 @as_struct
 class ReportLine:
-    """One line of the report. `what` is its problem's kind, or "lost", "running", "repeated", "note" or "history"."""
+    """One line of the report. `what` is its problem's kind, or "lost", "running", "repeated" or "history"."""
 
     what: str
     #: Key of the job or the queue, or name of the node or the cluster.
@@ -95,12 +94,6 @@ def repeat_lines(repeats: Iterable[Repeats]) -> Iterator[ReportLine]:
         yield ReportLine(
             "repeated", each.job_key, each.slot_ms, f"run {each.run_id} {why}", None, False, each.run_id, each.runs
         )
-
-
-def note_line(noted: NotedRuns) -> ReportLine:
-    """Return the line for the notes of a job. Its runs have succeeded, so it is not `is_wrong`."""
-    why, look = notes_in(words(noted.reason)), Look(run=noted.run_id)
-    return ReportLine("note", noted.job_key, noted.slot_ms, why, look, False, noted.run_id, noted.runs)
 
 
 def running_lines(

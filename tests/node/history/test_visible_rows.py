@@ -31,7 +31,6 @@ def rows_of(namespace, jobs):
                 outcome=dice.choice(("succeeded", "failed", "cancelled")),
                 attempts=2 if n < 3 else 1,
                 flow="f/1",
-                reason="note: cut" if n < 3 else "",
             )
 
 
@@ -42,7 +41,6 @@ def answers(connection):
         queries.newest_runs(connection, queries.Window(*PERIOD), 99, first.next).rows,
         queries.count_outcomes(connection, *PERIOD),
         queries.count_repeats(connection, *PERIOD),
-        queries.count_noted(connection, *PERIOD),
         queries.count_jobs(connection, PERIOD[0]),
         open_troubles(connection, *PERIOD, 2),
         unfinished_slots(connection, *PERIOD, [], 2),

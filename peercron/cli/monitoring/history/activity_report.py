@@ -35,8 +35,8 @@ EVENING = 18
 def report(since: str | None) -> int:
     """Show what has happened since last evening.
 
-    Prints counts first. Then come failed, missed and long runs, flows that did not reach their end, lost nodes, other
-    open problems, and the notes of runs that have succeeded. The last column suggests a command, if one can help.
+    Prints counts first. Then come failed, missed and long runs, flows that did not reach their end, lost nodes, and
+    other open problems. The last column suggests a command, if one can help.
     Exit codes: 0 fine, 5 something is wrong.
     """
     options, now = options_of(), instant_options.now()
@@ -101,8 +101,7 @@ def _summary(answer: Report, now: datetime) -> str:
     """Return the first line of the report: how many runs ended, and how."""
     counts, running = ended_counts(answer), answer["counts"]["running"]
     total = sum(counts.values())
-    noted = {"succeeded": f" ({answer['noted']:,} with a note)"} if answer.get("noted") else {}
-    parts = ", ".join(f"{count:,} {outcome}{noted.get(outcome, '')}" for outcome, count in counts.items())
+    parts = ", ".join(f"{count:,} {outcome}" for outcome, count in counts.items())
     runs, jobs = counted(total, "run"), counted(answer["jobs"], "job")
     text = f"Since {local_text(answer['since'], now)} {zone_of_host().name}: {runs} of {jobs}" + f": {parts}" * bool(
         parts

@@ -13,7 +13,6 @@ from peercron.core.queries.attempts.written_outputs import count_outputs
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.nodes.workers import worker_named
 from peercron.core.queries.runs.lookups import attempts_of
-from peercron.core.queries.runs.notes import reason_with_notes
 
 #: A row names at most this many nodes.
 NODES_NAMED_MAX: Final = 32
@@ -37,7 +36,7 @@ def raw_row_of_run(state: ClusterState, run: Run) -> HistoryRow:
         slot_ms=run.slot_ms,
         manual=run.manual,
         outcome=run.state.value,
-        reason=reason_with_notes(state, run),
+        reason=run.reason,
         attempts=len(tries),
         nodes=_nodes_text(state, tries),
         started_ms=min(started) if started else None,

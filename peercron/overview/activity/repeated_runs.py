@@ -1,20 +1,14 @@
-"""Finds the runs of a period that began more than once, or that succeeded with a note."""
+"""Counts the runs of a period that began more than once, from a node's history and the live runs."""
 
 from __future__ import annotations
 
-from heapq import nlargest
-from operator import attrgetter
-from typing import Final, NamedTuple
-
-from peercron.core.model.history_rows import NotedRuns, Repeats
+from peercron.core.model.history_rows import Repeats
 from peercron.core.queries.attempts.repeated_runs import is_repeated
 from peercron.core.row_copies import replace
 from peercron.formats.api.history import RepeatedRuns
-from peercron.node.history.queries import count_noted, count_repeats
+from peercron.node.history.queries import count_repeats
 from peercron.node.port import NodePort
 from peercron.system.cooperative_iteration import iterate_cooperatively
-
-# Counts the runs of a period that began more than once, from a node's history and the live runs.
 
 
 async def repeats_since(node: NodePort, since_ms: int, now_ms: int) -> list[Repeats]:
@@ -38,21 +32,3 @@ def repeats_view(repeats: list[Repeats]) -> RepeatedRuns:
         "certain": sum(each.runs for each in repeats if each.is_certain),
         "possible": sum(each.runs for each in repeats if not each.is_certain),
     }
-
-
-# Finds the runs of a period that have succeeded with a note, in a node's history.
-
-#: Maximum number of jobs whose notes a report names. Those with the newest notes come first.
-NOTES_NAMED: Final = 100
-
-
-class Notes(NamedTuple):
-    #: Number of all runs with a note.
-    runs: int
-    named: list[NotedRuns]
-
-
-async def notes_since(node: NodePort, since_ms: int, now_ms: int) -> Notes:
-    """Return the notes of a period. Raises Refused if this node cannot read its history."""
-    found = await node.history.ask(lambda connection: count_noted(connection, since_ms, now_ms))
-    return Notes(sum(each.runs for each in found), nlargest(NOTES_NAMED, found, key=attrgetter("ended_ms")))
