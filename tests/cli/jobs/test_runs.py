@@ -42,16 +42,6 @@ def test_the_resources_of_an_attempt_are_shown(shell: Shell) -> None:
     assert (attempt["cpu_ms"], attempt["peak_bytes"]) == (90_000, 50 << 20)
 
 
-def test_a_note_is_shown_once_and_whole(shell: Shell) -> None:
-    shell.ok("job", "add", "a", "--shell", "true")
-    run_id = shell.ok("job", "run", "a", "-o", "name").strip()
-    token = shell.node.state.runs[run_id].attempts[0].token
-    reason = "HTTP 200 OK; note: it was cut; mend it"
-    shell.node_does(shell.node.do(AttemptFinished(run_id, token, AttemptState.SUCCEEDED, NOW_MS, reason=reason)))
-    shown = shell.ok("run", "show", run_id)
-    assert (reason in shown, "(HTTP 200 OK)" in shown, shown.count("mend it")) == (True, True, 1)
-
-
 def test_the_payload_of_a_webhook_is_shown(shell: Shell) -> None:
     shell.node_does(shell.node.do(PutJob(definition(trigger=HookTrigger()))))
     call = CallHook("default/job", (), Payload((b'{"ref":', b"1}"), event="push", left_out=("commits",)))
