@@ -56,9 +56,10 @@ RECENT_RUNS_KEPT = 10_000
 #: dropped first.
 LEDGER_KEPT_PER_JOB = 1_000
 LEDGER_KEPT = 2_000_000
-#: Maximum number of live runs of one job. At this limit, a job with overlap = allow skips its slots, and the ledger
-#: says why.
+#: Maximum number of live runs of one job. At this limit, slots are skipped; see also `queries.slots.waiting_work`.
 LIVE_RUNS_PER_JOB_MAX = 256
+#: Maximum number of live flows that one job has begun. All of them may wait at the same step.
+LIVE_FLOWS_PER_JOB_MAX = LIVE_RUNS_PER_JOB_MAX
 #: How many deleted jobs keep their runs and ledger. Beyond this, the jobs that were deleted first are dropped as soon
 #: as they have no live run.
 DELETED_JOBS_KEPT = 256
@@ -88,7 +89,7 @@ MOVED_FROM_MAX = 8
 STAGED_FILES_MAX = 4
 #: An incomplete job file that has received nothing for this long is dropped when a part of another file arrives.
 STAGED_FILE_IDLE_MS = 60_000
-#: Queued runs of one job. At this limit, a job with overlap = queue_all skips further slots, and backfills are refused.
+#: Queued runs of one job. At this limit, overlap = queue_all skips slots, and requests for more runs are refused.
 QUEUED_SLOTS_MAX = 100
 #: Ended backfills that are kept, over all jobs.
 BACKFILLS_KEPT = 200

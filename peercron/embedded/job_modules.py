@@ -93,7 +93,6 @@ class JobModules:
             texts.append(f"{registry.target_of(kind)} does not run here, because jobs=[…] lacks its module: {advice}")
         if self._in_process:
             texts += [text for kind in kinds for text in class_loader.warnings_of(kind)]
-            texts += class_loader.flow_warnings(kinds)
             texts += [text for module in modules for text in class_loader.unnamed(module)]
         else:
             advice = "define it at the top level, or start the Node with in_process=True"

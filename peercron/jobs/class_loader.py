@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import importlib
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from types import ModuleType
 from typing import Any
 
@@ -20,7 +20,6 @@ from peercron.jobs.class_keys import job_keys as job_keys
 from peercron.jobs.class_keys import key_warnings
 from peercron.jobs.django_setup import set_up_django
 from peercron.jobs.job_class import Job, describe_error, name_of
-from peercron.jobs.name_clashes import queue_key
 from peercron.jobs.package_modules import import_parts, loaded_parts
 from peercron.jobs.tracebacks import format_traceback
 
@@ -73,7 +72,6 @@ def document(module: str) -> dict[str, Any]:
     remarks = {
         "warnings": [
             *(text for kind in kinds for text in warnings_of(kind)),
-            *flow_warnings(kinds),
             *unnamed(imported),
         ],
         "outside": {registry.key_of(kind): registry.target_of(kind) for kind in uncovered_jobs()},
@@ -174,27 +172,6 @@ def warnings_of(kind: type[Job], *, is_of_module: bool = True) -> list[str]:
     if callable(outer) and not isinstance(outer, type) and getattr(kind, "_function", None) is not outer:
         texts.append("its runs do not pass through the decorator above it: put the decorator of peercron on top")
     return [f"{registry.import_name(kind.__module__)}:{kind.__qualname__}: {text}" for text in texts]
-
-
-def flow_warnings(kinds: Collection[type[Job]]) -> Iterator[str]:
-    """Yield a warning for each of these jobs whose calls begin flows that do not wait for each other."""
-    followers = {_only_step_before(kind): kind for kind in kinds}
-    for kind in kinds:
-        step, flow = followers.get(registry.key_of(kind)), getattr(kind, "flow", None)
-        has_policy = flow.get("overlap") if isinstance(flow, dict) else flow
-        if step is not None and queue_key(kind) and getattr(kind, "mode", None) != "queue" and not has_policy:
-            why = f"if its calls come faster than their flows end, later steps such as {name_of(step)} are skipped"
-            advice = f'give {name_of(kind)} flow={{"overlap": "queue_all"}}, so that the calls wait'
-            yield f"{registry.import_name(kind.__module__)}:{kind.__qualname__}: {why}; {advice}"
-
-
-def _only_step_before(kind: type[Job]) -> str:
-    """Return the key of the job in `after`, or "" if there is none, or several."""
-    match getattr(kind, "after", None):
-        case str(name) | [str(name)]:
-            return name if "/" in name else f"{registry.key_of(kind).partition('/')[0]}/{name}"
-        case _:
-            return ""
 
 
 def unnamed(module: ModuleType) -> Iterator[str]:

@@ -90,7 +90,7 @@ def notes_on_change(
     if searches_slots:
         found += [*notes_on_edit(state, uid, definition, now_ms), *notes_on_join(state, definition, planned, now_ms)]
     found += notes(state, definition if searches_slots else replace(definition, expect=Expect()), now_ms, new=new)
-    return [*found, *_notes_on_flows_of_items(state, definition, planned)]
+    return found
 
 
 def has_slots_to_search(state: ClusterState, definition: Definition, uid: str) -> bool:
@@ -241,23 +241,6 @@ def _notes_on_gaps(state: ClusterState, definition: Definition, now_ms: int) -> 
         yield (
             f"expect.success: {format_duration(limit_ms)} raises false alarms: the job has no slot for {length} after "
             f"{format_instant(gap.from_ms)}; allow more than this gap{jitter}, plus the time of a run"
-        )
-
-
-def _notes_on_flows_of_items(
-    state: ClusterState, definition: Definition, planned: Mapping[str, Definition]
-) -> Iterator[str]:
-    """Yield a note for a job whose items begin flows that do not wait for each other, and for its next steps."""
-    key = definition.after[0] if len(definition.after) == 1 else definition.key
-    if key == definition.key:
-        steps = (state.jobs[uid].definition for uid in state.followers.get(key, ()))
-        first = definition if any(planned.get(step.key, step).after == (key,) for step in steps) else None
-    else:
-        first = planned.get(key) or (state.jobs[state.job_uids[key]].definition if key in state.job_uids else None)
-    if first is not None and first.queue and first.mode is not Mode.QUEUE and first.flow.overlap is None:
-        yield (
-            f"flow: if calls or items of {first.name} come faster than their flows end, later steps can be skipped "
-            f'with any overlap; give {first.name} flow = {{overlap = "queue_all"}}, so that the items wait'
         )
 
 

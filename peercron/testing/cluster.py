@@ -118,8 +118,6 @@ class LocalCluster:
             self._do(SetPool(pool.name, pool.size, rate=pool.rate))
         tables = []
         kinds = {kind: isinstance(job, str) for job in jobs for kind in _classes_of(job)}
-        for text in class_loader.flow_warnings(kinds):
-            log.warning("%s", text)
         for kind, is_of_module in kinds.items():
             for text in class_loader.warnings_of(kind, is_of_module=is_of_module):
                 log.warning("%s", text)

@@ -64,7 +64,7 @@ from tests.core.lock_invariants import lock_violations, valid_grants
 from tests.core.part_invariants import part_violations
 from tests.core.pool_invariants import pool_violations
 from tests.core.queue_invariants import queue_violations
-from tests.core.repair_invariants import repair_overlaps, repair_violations
+from tests.core.repair_invariants import lets_wait, repair_overlaps, repair_violations
 from tests.core.worker_invariants import worker_violations
 
 #: `Attempt.session` of attempts that a node has started without the leader (mode slice with on_absent = skip).
@@ -299,7 +299,7 @@ def _unplaced(state: ClusterState) -> Iterator[str]:
         if any(run.is_repair for run in runs):  # `repair_violations` checks which of them may wait for a node
             found |= {run.id for run in runs if run.id in state.unplaced and run.state is RunState.QUEUED}
             continue
-        runs = [run for run in runs if not _waits_for_flow(state, run)]
+        runs = [run for run in runs if not _waits_for_flow(state, run) and not run.is_held]
         if uid in state.live_flows:
             # A run that has begun or waits for a node keeps its turn, even if an earlier run could start now.
             runs.sort(key=lambda run: run.id not in state.unplaced and run.state is RunState.QUEUED)
@@ -650,8 +650,12 @@ def _limits(state: ClusterState) -> Iterator[str]:
         yield "`staged` has parts without a restore, or another size than the restore has received"
     if stage is not None and (stage.arrived > stage.size or len(state.staged) > stage.parts):
         yield "a restore has received more than it announced"
-    queued = Counter(run.job_uid for run in state.runs.values() if run.state is RunState.QUEUED and not run.is_repair)
+    waiting = [run for run in state.runs.values() if run.state is RunState.QUEUED and not run.is_repair]
+    queued = Counter(run.job_uid for run in waiting if state.level < 8 or "/e" not in run.id)
     for uid, job in state.jobs.items():
+        held = [state.runs[run_id].is_held for run_id in state.live_runs.get(uid, ()) if run_id in state.runs]
+        if held != sorted(held) or (any(held) and not (job.paused or state.paused)):
+            yield f"a run of {uid} waits for the end of a pause before other runs, or without a pause"
         # One run more than the limit is right, because a running run returns to the queue when its node is lost.
         if job.definition.overlap is Overlap.QUEUE_ALL and queued[uid] > QUEUED_SLOTS_MAX + 1:
             yield f"{queued[uid]} runs of {uid} are queued, which is too many"
@@ -718,6 +722,7 @@ class History:
             new = [run_id for run_id in new if not state.runs[run_id].is_repair]
             new = [run_id for run_id in new if not _waits_as_retry(state.runs[run_id], command)]
             new = [run_id for run_id in new if not _waits_as_step(state, state.runs[run_id])]
+            new = [run_id for run_id in new if not lets_wait(state, state.runs[run_id])]
             if not new or uid not in state.jobs or uid in state.application_jobs:
                 continue
             posting = state.jobs[uid].definition.mode is Mode.QUEUE
@@ -731,7 +736,9 @@ class History:
             if is_repairing and not any(run.attempts or run.shards for run in rows):
                 continue  # only a repair is in their way, so they all wait
             # One command can create several steps of a job. The first may start, and the others wait.
-            rows = [run for run in rows if run.id in before or not _waits_as_step(state, run)]
+            rows = [
+                run for run in rows if run.id in before or not (_waits_as_step(state, run) or lets_wait(state, run))
+            ]
             match state.jobs[uid].definition.overlap:
                 case Overlap.FORBID:
                     wrong = len(rows) > 1

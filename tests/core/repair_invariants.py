@@ -11,6 +11,7 @@ from peercron.core.limits import BACKFILLS_KEPT
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Run, RunState
+from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.locks import lock_of
 
 
@@ -39,8 +40,18 @@ def repair_overlaps(state: ClusterState, new: list[Run], command: Command | None
         if definition.overlap is Overlap.ALLOW or not any(_has_begun(each) and not each.delivery for each in others):
             continue
         is_single = isinstance(command, RunJob) and run.manual and definition.flow.overlap is None
-        if _has_begun(run) or (is_single and definition.overlap is Overlap.FORBID):
+        if _has_begun(run) or (is_single and definition.overlap is Overlap.FORBID and not lets_wait(state, run)):
             yield f"the overlap policy of job {run.job_uid} does not allow the repair {run.id}"
+
+
+def lets_wait(state: ClusterState, run: Run) -> bool:
+    """Return whether the run waits because its job has the default `overlap`, and no later slot makes up for it."""
+    job = state.jobs.get(run.job_uid)
+    if state.level < 8 or job is None or job.definition.overlap is not Overlap.FORBID:
+        return False
+    is_last = state.cursors[job.uid].next_ms == -1 or isinstance(job.definition.trigger, AtTrigger)
+    is_slot = run.id.partition("/")[2].isdecimal() and not is_last
+    return not (job.definition.is_forbid_explicit or is_slot) and run.state is RunState.QUEUED
 
 
 def _has_begun(run: Run) -> bool:
@@ -54,7 +65,7 @@ def _waits_for_flow(state: ClusterState, run: Run) -> bool:
 
 def _turns(state: ClusterState, job: Job, runs: list[Run]) -> Iterator[str]:
     begun = [run for run in runs if _has_begun(run)]
-    fresh = [run for run in runs if not _has_begun(run)]
+    fresh = [run for run in runs if not _has_begun(run) and not run.is_held]
     slots = [run for run in fresh if not run.is_repair]
     paused = [run for run in fresh if (job.paused or state.paused) and run.manual and "-" in run.id.split("/")[1]]
     edited = {row.id for row in state.backfills.values() if row.edited_index}

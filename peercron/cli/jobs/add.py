@@ -151,8 +151,8 @@ class _CommonOptionsFirst(click.Command):
 @click.option(
     "--overlap",
     metavar="POLICY",
-    help="What happens to a slot that comes due during an active run: forbid, allow, queue_one, queue_all or "
-    "replace.  [default: forbid]",
+    help="What happens to a new run during an active one: forbid, allow, queue_one, queue_all or replace.  "
+    "[default: a scheduled slot is skipped, and other work waits]",
 )
 @click.option(
     "--guarantee",

@@ -113,7 +113,7 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
         ),
         Column("MODE", lambda row: row["mode"], priority=3),
         Column("NODES", lambda row: ",".join(row.get("nodes", ())) or "any", wide=True),
-        Column("OVERLAP", lambda row: row.get("overlap", "forbid"), wide=True),
+        Column("OVERLAP", lambda row: row.get("overlap", "–"), wide=True),
         Column("TAGS", lambda row: ",".join(row.get("tags", ())) or "–", wide=True),
         Column("OWNER", lambda row: row.get("owner") or "–", wide=True),
         Column("REVISION", lambda row: str(row["revision_number"]), wide=True),
@@ -326,7 +326,7 @@ def _newest_in_history(options: Options, name: str) -> str:
 )
 @common()
 def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]) -> int:
-    """Run a job now, in addition to its schedule. Its overlap policy applies.
+    """Run a job now, in addition to its schedule. By default, the run waits for earlier runs of the job.
 
     The run gets each --param as PEERCRON_PARAM_<NAME> in its environment. Do not pass secrets: everyone with read
     access can see the parameters. A job that declares its parameters refuses unknown and invalid ones; `job show`

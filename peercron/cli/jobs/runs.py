@@ -331,7 +331,7 @@ def cancel(run_ids: tuple[str, ...], job_name: str | None) -> None:
 def retry(run_id: str, follow: bool, alone: bool, failed: bool) -> int:
     """Run the slot of a finished run again.
 
-    This creates a new run, with the same parameters if they are still known. The overlap policy of the job applies. The
+    This creates a new run, with the same parameters if they are still known. By default, it waits for its turn. The
     ledger keeps the outcome of the finished run. Jobs that depend on this job follow for the same slot. If another
     run has succeeded for the slot, the new run is skipped and the later steps go on. To repeat a success, retry that
     run; if only the history has it, use `job backfill --force`.

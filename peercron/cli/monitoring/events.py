@@ -152,7 +152,7 @@ def event() -> None:
 def emit(name: str, params: tuple[str, ...]) -> None:
     """Emit the event NAME. It starts the jobs with on = {event = "NAME"}.
 
-    Paused jobs do not start. The overlap policy of each job applies.
+    By default, a run waits for earlier runs of its job, and for the end of a pause.
     """
     from peercron.formats.api.external_triggers import EMIT_EVENT
     from peercron.formats.api.jobs import RunBody

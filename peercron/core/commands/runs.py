@@ -16,7 +16,7 @@ NEVER_STARTED: Final = -1
 
 @command("run", since=1, bounds=PARAMS)
 class RunJob(Command):
-    """Run a job now. The job's overlap policy applies, just as it does to a scheduled run."""
+    """Run a job now. By default, the run waits for the job's earlier runs; see `queries.slots.waiting_work`."""
 
     key: str
     #: Parameters, each as (name, value).

@@ -30,11 +30,13 @@ _COUNTED_STEPS: Final = ENDS | WITHOUT_RUN | {"created"}
 LABEL_BY_CODE: Final[dict[str, str]] = {
     "job_paused": "job_paused",
     "cluster_paused": "cluster_paused",
+    "last_slot_in_pause": "cluster_paused",
     "no_leader": "no_leader",
     "overlap": "overlap",
     "overlap_waiting": "overlap",
     "flow_overlap": "overlap",
     "max_instances": "overlap",
+    "live_flows_max": "overlap",
     "calendar_excluded": "calendar",
     "calendar_not_included": "calendar",
     "calendar_cannot_move": "calendar",

@@ -148,6 +148,8 @@ class Definition:
     priority: int = since(6, default=0)
     #: Mode parallel: as `shards`, but with one shard for each element of a list.
     for_each: ForEach | None = since(6, default=None)
+    #: True: the user has written overlap = forbid, which skips any new run. By default, it skips only scheduled slots.
+    is_forbid_explicit: bool = since(8, default=False)
 
     @property
     def key(self) -> str:

@@ -216,6 +216,8 @@ class Run:
     elements_are_json: tuple[bool, ...] = since(6, default=())
     #: Id of the node whose disk the run has filled. No other node gets it. Empty: none, or the run has ended.
     stays_on: str = since(7, default="")
+    #: True: the run was created in a pause, and waits for its end. Such runs are the last of their job's live runs.
+    is_held: bool = since(8, default=False)
 
     @property
     def is_pinned_shard(self) -> bool:

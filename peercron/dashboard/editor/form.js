@@ -50,9 +50,10 @@ const SOURCES = [
 ];
 /** @type {[string, string][]} */
 const OVERLAPS = [
-  ["forbid", "Skip the slot"],
-  ["queue_one", "Let one slot wait"],
-  ["queue_all", "Let all slots wait"],
+  ["", "Skip a slot, let other work wait"],
+  ["forbid", "Skip every new run"],
+  ["queue_one", "Let one run wait"],
+  ["queue_all", "Let all runs wait"],
   ["replace", "Replace the run"],
   ["allow", "Run beside it"],
 ];

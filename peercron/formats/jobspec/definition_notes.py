@@ -19,7 +19,6 @@ from peercron.core.model.task_kinds import (
     TcpTask,
     name_of_copy,
 )
-from peercron.core.model.triggers import EventTrigger, HookTrigger, QueueTrigger
 from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.schedules.in_words import likely_mistake
 from peercron.system.redaction.credentials import without_passwords
@@ -45,9 +44,6 @@ def probable_mistakes(definition: Definition) -> Iterator[str]:
         return
     if mistake := likely_mistake(trigger):
         yield f"schedule: {mistake}"
-    if isinstance(trigger, HookTrigger | EventTrigger | QueueTrigger) and definition.overlap is Overlap.FORBID:
-        event = {HookTrigger: "a call of the webhook", EventTrigger: "an event", QueueTrigger: "an item"}[type(trigger)]
-        yield f'overlap: {event} that comes during a run starts no run; with overlap = "queue_all" it waits'
     yield from _notes_on_lock_per(definition)
     yield from _notes_on_rolling(definition)
     yield from _notes_on_flows(definition)
@@ -99,10 +95,10 @@ def _notes_on_lock_per(definition: Definition) -> Iterator[str]:
         yield "lock_per: an item sets no param, so all items take the same lock; give the items a group instead"
     elif name and definition.overlap is not Overlap.ALLOW and (for_each is None or for_each.param != name):
         advice = "" if definition.has_numbered_shards else '; write overlap = "allow"'
-        yield (
-            f'lock_per: with overlap = "{definition.overlap}", a run for one value of {name} '
-            f"{_OVERLAP_EFFECTS[definition.overlap]} those for other values{advice}"
-        )
+        is_default = definition.overlap is Overlap.FORBID and not definition.is_forbid_explicit
+        policy = "without overlap" if is_default else f'with overlap = "{definition.overlap}"'
+        effect = _OVERLAP_EFFECTS[Overlap.QUEUE_ALL if is_default else definition.overlap]
+        yield f"lock_per: {policy}, a run for one value of {name} {effect} those for other values{advice}"
 
 
 def _notes_on_rolling(definition: Definition) -> Iterator[str]:
@@ -113,15 +109,7 @@ def _notes_on_rolling(definition: Definition) -> Iterator[str]:
 
 
 def _notes_on_flows(definition: Definition) -> Iterator[str]:
-    """Yield warnings about two keys of a job that has `after`.
-
-    With `overlap` = "forbid", runs may be skipped. `flow` has an effect only when someone runs the job by hand.
-    """
-    if definition.after and definition.overlap is Overlap.FORBID:
-        yield (
-            "overlap: if the job still runs for an earlier slot, the next run may be skipped; "
-            'with overlap = "queue_all" it waits'
-        )
+    """Yield a note if a step has `flow`, which has an effect only when someone runs the job by hand."""
     if len(definition.after) == 1 and definition.flow != SIDE_BY_SIDE:
         yield (
             "flow: this key applies only to the job that begins a flow; "

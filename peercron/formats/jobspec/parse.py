@@ -10,7 +10,7 @@ from unicodedata import normalize
 from peercron.core import limits
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition
-from peercron.core.model.policies import Guarantee, Mode
+from peercron.core.model.policies import Guarantee, Mode, Overlap
 from peercron.core.model.resources import Resource
 from peercron.core.names import is_valid_job_name, is_valid_name
 from peercron.core.reasons import split_flaw
@@ -272,7 +272,8 @@ def _definition(table: JobTable, owner: str, add_problem: AddProblem) -> Definit
         owner=table.owner if table.owner is not None else owner,
         trigger=read_trigger(table, add_problem),
         task=read_task(table, add_problem),
-        overlap=table.overlap,
+        overlap=table.overlap or Overlap.FORBID,
+        is_forbid_explicit=table.overlap is Overlap.FORBID,
         guarantee=table.guarantee,
         **_stored_values(table, add_problem),
         on_disconnect=table.on_disconnect,

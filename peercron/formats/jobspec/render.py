@@ -57,6 +57,8 @@ def render_job(definition: Definition, *, paused: bool = False, owner: str = "")
         table["tags"] = list(definition.tags)
     table |= render_trigger(definition.trigger, has_calendar=bool(definition.include or definition.exclude))
     table |= render_task(definition.task)
+    if definition.is_forbid_explicit:
+        table["overlap"] = str(definition.overlap)
     for key in ("overlap", "guarantee", "on_disconnect"):
         if (value := getattr(definition, key)) != getattr(DEFAULTS, key):
             table[key] = str(value)

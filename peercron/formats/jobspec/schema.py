@@ -540,14 +540,15 @@ class JobTable(Table):
         ),
     ] = "0s"
     overlap: Annotated[
-        Overlap,
+        Overlap | None,
         Key(
-            "what happens to a slot while an earlier run of the job [is running or waiting](../retries.md#overlap)",
+            "what happens to a new run while an earlier one [is running or waiting](../retries.md#overlap); without "
+            "this key, a scheduled slot is skipped, and all other work waits",
             section="Missed slots and overlap",
             example='"queue_one"',
             within_team=True,
         ),
-    ] = Overlap.FORBID
+    ] = None
     guarantee: Annotated[
         Guarantee,
         Key(

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
+from peercron.core.commands.older_levels import definition_for_level
 from peercron.core.feature_level import objection
 from peercron.core.model.task_kinds import CommandTask, HttpTask
 from peercron.core.reasons import words
 from peercron.errors import Refused
+from peercron.formats.jobspec.parse import JobSpec
 from peercron.formats.jobspec.schema import JOB_KEYS
 from peercron.views.missing_members import with_missing_members
 
@@ -18,6 +21,15 @@ def refuse_newer_keys(state: ClusterState, command: ApplyJobs) -> None:
     """Raise Refused if the command has a key of a job that the cluster's feature level lacks."""
     if state.level < JOB_KEYS["shared_data"].since and (name := next(_token_keys(command), "")):
         raise Refused("unsupported", with_missing_members(state, words(objection(state, command, name=name))))
+
+
+def spec_for_level(state: ClusterState, spec: JobSpec) -> JobSpec:
+    """Return the job as the cluster would store it now, with a note if that loses something."""
+    definition = definition_for_level(spec.definition, state.level)
+    if definition is spec.definition:
+        return spec
+    note = 'overlap: the cluster stores "forbid" only when all members run 0.8.0; apply the job again then'
+    return replace(spec, definition=definition, notes=(*spec.notes, note))
 
 
 def _token_keys(command: ApplyJobs) -> Iterator[str]:

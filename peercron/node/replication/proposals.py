@@ -12,6 +12,7 @@ from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands import Command
+from peercron.core.commands.older_levels import command_for_level
 from peercron.core.model.idempotency import Once
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError
 
@@ -23,10 +24,13 @@ Submit = Callable[[Command, float], "asyncio.Future[Verdict]"]
 
 
 class Proposals:
-    """Submits commands through the proposer. A timer checks the deadlines while any proposal is pending."""
+    """Submits commands through the proposer. A timer checks the deadlines while any proposal is pending.
 
-    def __init__(self, proposer: Proposer, driver: Driver, clock: Clock) -> None:
-        self._proposer, self._driver, self._clock = proposer, driver, clock
+    `level` returns the feature level of the cluster.
+    """
+
+    def __init__(self, proposer: Proposer, driver: Driver, clock: Clock, level: Callable[[], int]) -> None:
+        self._proposer, self._driver, self._clock, self._level = proposer, driver, clock, level
         self._timer: asyncio.TimerHandle | None = None
         self._counters = driver.counters
         #: Called with each command right after it is submitted. Its own proposals follow that command in the log.
@@ -59,7 +63,7 @@ class Proposals:
             Busy: too many proposals are pending.
             Refused: the command is too large, or some members do not understand it yet.
         """
-        return self._submit(command, timeout_s, only_here=False, once=once, by=by)
+        return self._submit(command_for_level(command, self._level()), timeout_s, only_here=False, once=once, by=by)
 
     def submit_as_leader(self, command: Command, timeout_s: float) -> asyncio.Future[Verdict]:
         """Submit a command to this node's own log. If this node does not lead, the command is dropped.

@@ -13,6 +13,7 @@ from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
 from peercron.core.command_result import Done, Refusal, Refused
 from peercron.core.commands.runs import RunJob
+from peercron.core.feature_level import LEVEL
 from peercron.core.model.idempotency import Once
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.formats.wire.codec import unpack_proposal
@@ -35,7 +36,7 @@ class Stage:
             halt_reason=None, counters=self.counters, schedule_turn=lambda: self.turns.append(True)
         )
         self.proposer = Proposer("m", lambda _: None, lambda _: None)
-        self.proposals = Proposals(self.proposer, cast("Driver", self.driver), self.clock)
+        self.proposals = Proposals(self.proposer, cast("Driver", self.driver), self.clock, lambda: LEVEL)
 
     def propose(self) -> Any:
         future = self.proposals.submit(COMMAND, 5.0)
@@ -77,7 +78,7 @@ async def test_a_proposal_says_who_asks_and_which_request_it_answers() -> None:
     """The cluster needs both: to give a repeated request the first answer, and to name the caller in the audit log."""
     stage, sent = Stage(), list[tuple[int, bytes]]()
     stage.proposer = Proposer("m", sent.extend, lambda _: None)
-    stage.proposals = Proposals(stage.proposer, cast("Driver", stage.driver), stage.clock)
+    stage.proposals = Proposals(stage.proposer, cast("Driver", stage.driver), stage.clock, lambda: LEVEL)
     once = Once("key", 60_000)
     stage.proposals.submit(COMMAND, 5.0, once=once, by="ops")
     stage.proposer.send(stage.clock.monotonic())
@@ -91,7 +92,7 @@ async def test_only_commands_of_the_leader_itself_stay_on_this_node() -> None:
     stage = Stage()
     ways: list[str] = []
     stage.proposer = Proposer("m", lambda _: ways.append("leader"), lambda _: ways.append("here"))
-    stage.proposals = Proposals(stage.proposer, cast("Driver", stage.driver), stage.clock)
+    stage.proposals = Proposals(stage.proposer, cast("Driver", stage.driver), stage.clock, lambda: LEVEL)
     stage.propose()
     stage.proposals.submit_as_leader(COMMAND, 5.0)
     stage.proposer.send(stage.clock.monotonic())

@@ -39,7 +39,7 @@ from peercron.core.row_copies import replace
 _ENDED_BY_SUCCESS: Final = (ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.NO_SUCCESS)
 #: Codes of the reasons for which an earlier run or flow keeps a slot from its success.
 _HELD_UP: Final = frozenset(
-    {"overlap", "overlap_waiting", "overlap_on_node", "flow_overlap", "replaced", "max_instances"}
+    {"overlap", "overlap_waiting", "overlap_on_node", "flow_overlap", "live_flows_max", "replaced", "max_instances"}
 )
 _PAUSED: Final = frozenset({"job_paused", "cluster_paused"})
 #: Outcome of a run -> code of the reason why a problem ends with it.

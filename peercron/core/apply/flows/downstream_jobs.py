@@ -43,6 +43,7 @@ from peercron.core.queries.flows.next_steps import decide, new_ends, origin
 from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.queries.runs.params import params_of_step
 from peercron.core.queries.slots.admission import done_by, passes_force_on
+from peercron.core.queries.slots.waiting_work import step_waits_in_pause
 from peercron.core.reasons import coded, coded_again
 from peercron.core.row_copies import replace
 
@@ -230,6 +231,7 @@ def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str], 
     why_not = decision.why_not or _obstacle(state, flow, job)
     given, inherited = params_of_step(state, flow, job)
     request = RunRequest(run_id, flow.slot_ms, params=given, inherited=inherited, flow=flow.id, is_rerun=is_rerun)
+    request = replace(request, waits_in_pause=True)  # `_obstacle` has let it pass
     if why_not:
         ledger.record_slot(state, job.uid, run_id, flow.slot_ms, RunState.SKIPPED, why_not, flow=flow.id)
     elif flow.beside or flow.id in state.repair_flows:
@@ -247,7 +249,7 @@ def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
         return (
             coded("replaced", newest) if is_replaced and state.level in rules.JOINS_BY_SLOT else coded("flow_cancelled")
         )
-    if job.paused or state.paused:
+    if (job.paused or state.paused) and not step_waits_in_pause(state, flow, job):
         return ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
     passed = params_of_step(state, flow, job).passed_to(state, job.definition)
     return params.flaw(params.merged(job.definition.params, passed), job.definition.task, state.level)

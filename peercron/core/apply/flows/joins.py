@@ -50,6 +50,7 @@ from peercron.core.queries.flows.unrepaired_flows import is_join_slot_needed
 from peercron.core.queries.runs.lookups import find_entry, live_runs
 from peercron.core.queries.runs.packed_runs import is_of, slot_ms_of
 from peercron.core.queries.slots.admission import done_by
+from peercron.core.queries.slots.waiting_work import keeps_all, keeps_in_pause, lack_of_room
 from peercron.core.reasons import coded, coded_again
 from peercron.core.row_copies import replace
 
@@ -291,8 +292,13 @@ def _follows_at_once(state: ClusterState, job: Job, events: Counter[str]) -> boo
     return bool(events[job.uid]) and newest_id in state.runs and job.definition.overlap is not Overlap.ALLOW
 
 
-def _pause(state: ClusterState, job: Job) -> str:
-    return ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED if state.paused else ""
+def _pause(state: ClusterState, job: Job, *, is_repair: bool = False) -> str:
+    """Return why a pause skips the join, or "". A join without a schedule waits for the end of the pause."""
+    if not (job.paused or state.paused):
+        return ""
+    if not is_repair and keeps_in_pause(state, job, begins_flow=True) and not has_schedule(state, job.key):
+        return ""
+    return ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
 
 
 def _lack(state: ClusterState, job: Job, ends: tuple[UpstreamEnd, ...]) -> str:
@@ -320,17 +326,20 @@ def _start(
 ) -> None:
     """Create the join's run. With `at_once`, as in a backfill, it waits for its turn whatever its `overlap` says."""
     run_id = _new_run_id(state, job, events)
-    if why_not := _pause(state, job):
+    request = RunRequest(run_id, slot_ms, flows_at_once=at_once, repair=repair, waits_in_pause=True)
+    if why_not := _pause(state, job, is_repair=repair is not None):
         _skip(state, job, run_id, slot_ms, why_not)
     elif not at_once and repair is None:
-        if not admit(state, job, RunRequest(run_id, slot_ms)) and job.key not in state.followers:
+        if not admit(state, job, request) and job.key not in state.followers:
             entry = find_entry(state, run_id)
             note_end(state, End(job.key, run_id, slot_ms, RunState.SKIPPED, reason=entry.reason if entry else ""))
+    elif repair is None and keeps_all(state, job, begins_flow=True):
+        failure = lack_of_room(state, job, begins_flow=True)
+        enqueue(state, job, replace(request, flow=_reopen_skipped_flow(state, job, slot_ms), failure=failure))
     elif sum(run.is_repair == (repair is not None) for run in live_runs(state, job.uid)) > QUEUED_SLOTS_MAX:
         _skip(state, job, run_id, slot_ms, coded("join_runs_max", QUEUED_SLOTS_MAX))
     else:
-        flow = _reopen_skipped_flow(state, job, slot_ms)
-        enqueue(state, job, RunRequest(run_id, slot_ms, flow=flow, flows_at_once=at_once, repair=repair))
+        enqueue(state, job, replace(request, flow=_reopen_skipped_flow(state, job, slot_ms)))
 
 
 def _reopen_skipped_flow(state: ClusterState, job: Job, slot_ms: int) -> str:

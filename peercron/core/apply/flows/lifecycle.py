@@ -235,6 +235,7 @@ def reopen_step(state: ClusterState, flow_id: str, job: Job) -> None:
 
 def _drop_live(state: ClusterState, flow: Flow) -> None:
     state.lost_flows.pop(flow.id, None)
+    state.touch(flow.job_uid)  # items may wait in its queue for `room_for_flows`
     left = tuple([flow_id for flow_id in state.live_flows[flow.job_uid] if flow_id != flow.id])
     if left:
         state.live_flows[flow.job_uid] = left

@@ -55,6 +55,7 @@ from peercron.core.apply.runs.runs import (
     end,
     live_runs_and_shards,
     overlap_obstacle,
+    release_held_runs,
     update_turns,
     update_waiting_runs,
 )
@@ -106,6 +107,7 @@ from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs
 from peercron.core.queries.runs.params import RunParams, kept_params, lacks_given_params
 from peercron.core.queries.slots.admission import has_repairs, retry_of
 from peercron.core.queries.slots.rewinds import set_now_ms
+from peercron.core.queries.slots.waiting_work import refusal_of_sender
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.validation.for_each import flaw_of_request
@@ -413,6 +415,9 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
     problem = flaw_of_run(job.definition, RunParams(given, inherited).passed_to(state, job.definition), state.level)
     if problem := problem or ("" if command.again else flaw_of_request(job.definition, given)):
         return Refused(state.index, Refusal.INVALID, problem)
+    begins_flow = not (command.alone or (command.again and flow_to_repeat(state, job, command.again)))
+    if busy := refusal_of_sender(state, job, begins_flow=begins_flow):
+        return Refused(state.index, Refusal.LIMIT, busy)
     payload = payload_to_repeat(state, command.again)
     if isinstance(payload, Refused):
         return payload
@@ -663,6 +668,7 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
     note_change(state, job)
     state.touch(job.uid)
     state.record_event("job", "paused" if paused else "resumed", job.key)
+    release_held_runs(state, state.jobs[job.uid])
     if has_repairs(state, job.uid):
         update_turns(state, state.jobs[job.uid], granting=False)
 

@@ -33,6 +33,12 @@ class RunRequest:
     is_rerun: bool = False
     #: As in `Run`. None: a repair keeps them, unless a request has asked to repeat a success.
     keeps_successes: bool | None = None
+    #: True: a later slot makes up for this one, so the default `overlap` skips it.
+    has_later_slot: bool = False
+    #: True: if the job or the cluster is paused, the run waits for the end of the pause.
+    waits_in_pause: bool = False
+    #: Why the run fails at once. Empty: it does not.
+    failure: str = ""
 
     @property
     def is_first_step(self) -> bool:

@@ -95,6 +95,7 @@ from peercron.core.queries.runs.lookups import find_run, live_runs
 from peercron.core.queries.runs.params import RunParams, flaw_in_command, with_params
 from peercron.core.queries.slots.admission import (
     WAITS_FOR_FLOWS,
+    WAITS_FOR_RESUME,
     backfill_hold,
     has_begun,
     has_repairs,
@@ -116,6 +117,7 @@ from peercron.core.queries.slots.lost_time import (
     success_of_new_run,
 )
 from peercron.core.queries.slots.misfire_and_overlap import Admission, admission
+from peercron.core.queries.slots.waiting_work import keeps_all, lack_of_room, refusal_of_sender, room_for_flows
 from peercron.core.reasons import coded, stored, words
 from peercron.core.row_copies import replace
 
@@ -125,13 +127,21 @@ CONTENDERS_GONE = coded("contenders_gone")
 def admit(state: ClusterState, job: Job, request: RunRequest, *, granting: bool = True) -> bool:
     """Apply the overlap policy to a slot. Returns True if the slot gets a run, or False if it is recorded as skipped.
 
+    A run that must not be skipped fails if the job has no room for it. So ask `refusal_of_sender` first, if it has one.
+
     `granting`: False leaves the start of the new run to a later command. A command can start only one attempt, so pass
     False if the current command might have to start a different run.
     """
     run_id, is_retry = request.run_id, request.repair is not None
     assert run_id not in state.runs, "a slot gets at most one run"
     policy = job.definition.flow.overlap if request.is_first_step and state.level in rules.FLOWS else None
-    if policy is None:
+    if not request.has_later_slot and keeps_all(state, job, begins_flow=request.is_first_step):
+        failure = request.failure or lack_of_room(state, job, begins_flow=request.is_first_step)
+        enqueue(state, job, replace(request, failure=failure), granting=granting)
+        return True
+    if request.is_first_step and policy is not Overlap.REPLACE and not room_for_flows(state, job):
+        why_not = lack_of_room(state, job, begins_flow=True)
+    elif policy is None:
         why_not = _make_way(state, job, run_id, is_retry=is_retry)
     else:
         why_not = _make_way_for_flow(state, job, policy, run_id, is_retry=is_retry)
@@ -200,6 +210,8 @@ def overlap_obstacle(state: ClusterState, job: Job, *, is_retry: bool = False) -
     """Return why the job's overlap policy would skip a new run, or "" if it would allow one. Changes nothing."""
     if job.uid not in state.live_runs:
         return ""
+    if is_retry and keeps_all(state, job, begins_flow=False):
+        return refusal_of_sender(state, job, begins_flow=False)
     overlap, has_room = job.definition.overlap, len(state.live_runs[job.uid]) < LIVE_RUNS_PER_JOB_MAX
     if overlap is Overlap.ALLOW and job.definition.mode is not Mode.QUEUE and has_room:
         return ""  # a shortcut: the code below looks at each live run, which takes time
@@ -306,15 +318,18 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
             return
     if waits_for_flow(state, run):
         run = replace(run, reason=stored(state.level, WAITS_FOR_FLOWS))
+    if request.waits_in_pause and (job.paused or state.paused):
+        run = replace(run, is_held=True, reason=stored(state.level, WAITS_FOR_RESUME))
+    failure = request.failure
+    if not failure and job.definition.declared_params:
+        failure = flaw_in_command(state, job, params.passed_to(state, job.definition))
     if is_application_job(job):  # for example, a flow is retried from its first step
         begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
         end(state, state.runs[run.id], RunState.CANCELLED, coded("runs_in_application", job.key))
-    elif job.definition.declared_params and (
-        problem := flaw_in_command(state, job, params.passed_to(state, job.definition))
-    ):
+    elif failure:
         # A step or a probe has no caller whom a refusal could reach. A failed run causes an alert, and fails its flow.
         begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
-        end(state, state.runs[run.id], RunState.FAILED, problem)
+        end(state, state.runs[run.id], RunState.FAILED, failure)
     elif job.definition.mode is Mode.QUEUE and not _must_wait_for_item(state, run):
         _begin_with_item(state, job, run)
     else:
@@ -367,7 +382,7 @@ def _must_wait_for_item(state: ClusterState, run: Run) -> bool:
 
     An earlier item would stand before those of the runs for which this one waits.
     """
-    return run.is_repair or (state.level in rules.REPAIRS and bool(waits_for_flow(state, run)))
+    return run.is_repair or run.is_held or (state.level in rules.REPAIRS and bool(waits_for_flow(state, run)))
 
 
 def _lacks_item(state: ClusterState, job: Job, run: Run) -> bool:
@@ -401,7 +416,7 @@ def begin(state: ClusterState, job: Job, run: Run, *, granting: bool = True) -> 
     count(state, run.id)
     by = words(run.cause) or ("hand" if run.manual else "schedule")
     state.record_event("run", "created", run.job_key, run=run.id, by=by, flow=_flow_of(run))
-    state.live_runs[job.uid] = (*state.live_runs.get(job.uid, ()), run.id)
+    state.live_runs[job.uid] = _with_run(state, state.live_runs.get(job.uid, ()), run)
     if has_repairs(state, job.uid):
         if not run.is_repair and job.definition.pool in state.pool_ranks:  # see `comes_last`
             rank_again(state, job, live_runs_and_shards(state, job.uid))
@@ -410,6 +425,29 @@ def begin(state: ClusterState, job: Job, run: Run, *, granting: bool = True) -> 
         take_turn(state, job, run)
     elif turn_has_come(state, job, run):
         wait(state, run, NEXT_GRANT)
+
+
+def _with_run(state: ClusterState, live: tuple[str, ...], run: Run) -> tuple[str, ...]:
+    """Return the live runs of a job with a new one. A run by hand passes those that wait for the end of a pause."""
+    at = len(live)
+    while at and not run.is_held and state.runs[live[at - 1]].is_held:
+        at -= 1
+    return (*live[:at], run.id, *live[at:])
+
+
+def release_held_runs(state: ClusterState, job: Job) -> None:
+    """Let the runs that were created in a pause take their turns, unless another pause of the job goes on."""
+    held = [] if job.paused or state.paused else [run for run in live_runs(state, job.uid) if run.is_held]
+    for run in held:
+        first = state.live_runs[job.uid][0]
+        behind = NEXT_GRANT if first == run.id else coded("waits_for_run", first)
+        reason = WAITS_FOR_FLOWS if waits_for_flow(state, run) else behind
+        state.runs[run.id] = replace(run, is_held=False, reason=stored(state.level, reason))
+        if job.definition.mode is Mode.QUEUE and not _must_wait_for_item(state, state.runs[run.id]):
+            _post(state, job, state.runs[run.id])
+    if held:
+        update_waiting_runs(state, job)
+        state.touch(job.uid)
 
 
 def _flow_of(run: Run) -> str:
@@ -471,7 +509,7 @@ def _hold_back(state: ClusterState, job: Job, in_turn: list[str]) -> None:
     """Take the job's other waiting runs out of all queues, and record why they wait."""
     behind = coded("waits_for_run", in_turn[0]) if in_turn else WAITS_FOR_FLOWS
     for run in live_runs(state, job.uid):
-        if run.state is not RunState.QUEUED or run.id in in_turn:
+        if run.state is not RunState.QUEUED or run.id in in_turn or run.is_held:
             continue
         if run.id in state.unplaced:
             _leave_queues(state, run)
@@ -837,6 +875,7 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
         delivery=0,
         failed_on=(),
         stays_on="",
+        is_held=False,
     )
     del state.runs[run.id]
     is_retried = settle_item_of_run(state, run, outcome, reason, result)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.runs.runs import update_turns
+from peercron.core.apply.runs.runs import release_held_runs, update_turns
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
@@ -31,7 +31,7 @@ def pause_cluster(state: ClusterState, command: PauseCluster) -> Verdict:
 
 @applies(ResumeCluster)
 def resume_cluster(state: ClusterState, command: ResumeCluster) -> Verdict:
-    """Resume the schedules. Slots that became due in the pause are skipped."""
+    """Resume the schedules. Slots that became due in the pause are skipped, and the work that has waited begins."""
     if command.pause_end_ms and command.pause_end_ms != state.pause_end_ms:
         return refuse(state.index, Refusal.STALE_PLAN, "other_cluster_pause")
     if not command.pause_end_ms:
@@ -57,6 +57,8 @@ def _set_paused(state: ClusterState, *, paused: bool) -> Verdict:
         state.paused = paused
         state.record_event("cluster", "paused" if paused else "resumed", "")
         _touch_slices(state)
+        for uid in dict.fromkeys([run.job_uid for run in state.runs.values() if run.is_held]):
+            release_held_runs(state, state.jobs[uid])
         for uid in dict.fromkeys([row.job_uid for row in state.backfills.values() if not row.ended_ms]):
             if has_repairs(state, uid):
                 update_turns(state, state.jobs[uid], granting=False)

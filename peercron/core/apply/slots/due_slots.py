@@ -121,6 +121,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     # The misfire policy decides about the only slot of an `at`, as it does for a new job.
     absent_ms = 0 if isinstance(job.definition.trigger, AtTrigger) and is_of_trigger else job.returned_ms
     due = tuple([slot for slot in command.slots if slot > pause_ends_ms and slot > absent_ms and slot not in out])
+    last_ms = _last_slot_in_pause(state, job, command, max(own_ends_ms, absent_ms), pause_ends_ms)
     if due and is_of_trigger and (why := _already_past(state, job, due[0])):
         # The cluster has missed nothing. So nobody gets an alert, and no flow begins.
         run_id = ledger.run_id_of_slot(job.uid, due[0])
@@ -135,6 +136,8 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
         is_lost = state.level in rules.EDITS_KEEP_SLOTS and code_of(out.get(slot_ms, "")) == CANNOT_MOVE
         # An excluded slot needs no repair after a pause.
         is_excluded = state.level in rules.EDITS_KEEP_SLOTS and slot_ms in out and not is_lost
+        if slot_ms == last_ms:
+            continue
         if slot_ms <= pause_ends_ms and not is_excluded:
             paused = ledger.PAUSED if slot_ms <= own_ends_ms else ledger.CLUSTER_PAUSED
             _record(state, job, slot_ms, RunState.SKIPPED, paused)
@@ -148,6 +151,10 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
             _record(state, job, slot_ms, *_outcome_without_run(command, slot_ms, why))
         else:
             chosen.append(slot_ms)
+    if last_ms and isinstance(job.definition.trigger, AtTrigger):
+        chosen.append(last_ms)
+    elif last_ms:
+        _record(state, job, last_ms, RunState.MISSED, coded("last_slot_in_pause"))
     if due and not (chosen or cursor.gap_fired or command.later) and due[-1] <= command.leaderless_through_ms:
         # These slots were skipped: the cluster had no leader when they were due, and the misfire policy allowed no late
         # run. Open a problem to tell people that the job has not run.
@@ -156,7 +163,30 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     if len(chosen) < len(command.slots) and command.backlog is None and state.level in rules.REWINDS:
         cursor = replace(cursor, long_gap=_long_gap(cursor.long_gap, command, chosen))
     state.cursors[job.uid] = _moved(cursor, command, walked=len(due), fired=len(chosen))
-    return sum([admit(state, job, RunRequest(ledger.run_id_of_slot(job.uid, slot_ms), slot_ms)) for slot_ms in chosen])
+    return sum([admit(state, job, _request(state, job, command, slot_ms)) for slot_ms in chosen])
+
+
+def _is_last(job: Job, command: Fire, slot_ms: int) -> bool:
+    """Return whether the job has no slot after this one of the plan."""
+    has_ended = command.next_ms == -1 and command.backlog is None and slot_ms == command.slots[-1]
+    return has_ended or isinstance(job.definition.trigger, AtTrigger)
+
+
+def _last_slot_in_pause(state: ClusterState, job: Job, command: Fire, after_ms: int, through_ms: int) -> int:
+    """Return the job's last slot if the plan has it, and only the pause of the cluster keeps it from a run. Else 0."""
+    if state.level not in rules.WAITING_WORK or not command.slots or command.slots[-1] in dict(command.left_out):
+        return 0
+    slot_ms = command.slots[-1]
+    is_outdated = command.backlog is not None and command.backlog.trigger != job.definition.trigger
+    if not after_ms < slot_ms <= through_ms or is_outdated or _already_past(state, job, slot_ms):
+        return 0
+    return slot_ms if _is_last(job, command, slot_ms) else 0
+
+
+def _request(state: ClusterState, job: Job, command: Fire, slot_ms: int) -> RunRequest:
+    run_id, is_last = ledger.run_id_of_slot(job.uid, slot_ms), _is_last(job, command, slot_ms)
+    waits = is_last and state.level in rules.WAITING_WORK
+    return RunRequest(run_id, slot_ms, has_later_slot=not is_last, waits_in_pause=waits)
 
 
 def _long_gap(known: Span | None, command: Fire, chosen: list[int]) -> Span | None:

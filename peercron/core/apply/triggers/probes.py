@@ -41,7 +41,7 @@ def note_probe(state: ClusterState, job: Job, observer: str, file: FileIdentity 
         if isinstance(trigger.check.probe, FileProbe):
             run_on_file(state, job, observer, trigger.check.probe.path, file, has_appeared=verdict)
         else:
-            run_on_event(state, job, coded("cause_probe_good" if verdict else "cause_probe_bad"))
+            run_on_event(state, job, coded("cause_probe_good" if verdict else "cause_probe_bad"), outlasts_pause=False)
 
 
 def _result_of(state: ClusterState, job: Job, observer: str) -> bool | None:

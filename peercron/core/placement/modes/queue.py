@@ -23,6 +23,7 @@ from peercron.core.queries.pools.capacity import limit_on_node, live_attempts_of
 from peercron.core.queries.pools.queues import new_rank, pool_index, priority_with_item
 from peercron.core.queries.queues.item_runs import queue_index, run_to_continue, waits_in_queue
 from peercron.core.queries.slots.admission import is_under_way, waits_for_flow
+from peercron.core.queries.slots.waiting_work import room_for_flows
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 
@@ -38,7 +39,7 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     that the next item would pass in the pool do not count.
     """
     limits, live = job.definition.concurrency, state.live_runs.get(job.uid, ())
-    if len(live) >= LIVE_RUNS_PER_JOB_MAX and not _is_own(state, job):
+    if (len(live) >= LIVE_RUNS_PER_JOB_MAX or not room_for_flows(state, job)) and not _is_own(state, job):
         return 0
     busy = [run for run_id in live if not waits_in_queue(run := state.runs[run_id])]
     if state.level in rules.REPAIRS:

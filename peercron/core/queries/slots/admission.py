@@ -236,11 +236,12 @@ def has_repairs(state: ClusterState, job_uid: str) -> bool:
 def turn_has_come(state: ClusterState, job: Job, run: Run) -> bool:
     """Return whether it is the run's turn.
 
-    Returns False while the run waits for an earlier run or flow of its job, or while its item waits in a message queue.
+    Returns False while the run waits for an earlier run or flow of its job or for the end of a pause, or while its item
+    waits in a message queue.
 
     With overlap = allow, earlier runs matter only to repairs.
     """
-    if waits_in_queue(run) or waits_for_flow(state, run):
+    if run.is_held or waits_in_queue(run) or waits_for_flow(state, run):
         return False
     if run.delivery or (job.definition.overlap is Overlap.ALLOW and not run.is_repair):
         return True
@@ -301,7 +302,7 @@ def runs_in_turn(state: ClusterState, job: Job) -> list[str]:
     A repair goes behind all other runs, and never beside another run of its slot. Only one repair at a time waits for a
     node, a pool or a lock, so that the repairs fill none of these queues. With `lock_per`, that holds for each value.
     """
-    runs = unblocked_runs(state, job)
+    runs = [run for run in unblocked_runs(state, job) if not run.is_held]
     if len(runs) == 1:  # as in each step of a retried flow, which one command creates
         return [runs[0].id] if not runs[0].done_by or is_under_way(runs[0]) else []
     under_way = [run for run in runs if is_under_way(run)]

@@ -6,6 +6,7 @@ import asyncio
 import codecs
 import os
 from collections.abc import Mapping
+from http import HTTPStatus
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
@@ -27,7 +28,7 @@ from peercron.core.queries.jobs.jobs_by_topic import event_topic
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.queries.runs.lookups import skip_reason
 from peercron.core.queries.secrets import ciphertext_of
-from peercron.core.reasons import first_code, split_flaw, words
+from peercron.core.reasons import split_flaw, words
 from peercron.errors import ConfigError, NoLeader, OutcomeUnknown, Problem, Refused
 from peercron.execution.shepherd.environment import resolve
 from peercron.formats.api import external_triggers as api
@@ -68,6 +69,12 @@ PING: Final = "ping"
 FORM_BYTES_MAX: Final = 3 * PAYLOAD_BYTES_MAX + 1_024
 
 
+class TooManyCalls(Refused):
+    """A limit that passes by itself. Senders of webhooks try again after this status."""
+
+    status = HTTPStatus.TOO_MANY_REQUESTS
+
+
 class HookCall(NamedTuple):
     """The body of an authorized webhook call."""
 
@@ -85,8 +92,9 @@ async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[Starte
     If the job has a `webhook_secret`, the request needs a valid signature and no token. Otherwise it needs a token with
     scope run. GitHub's `ping` event starts no run.
 
-    If the job is paused, or its overlap policy skips the run, the answer is 409 with the code `not_ready`. The same
-    call can then be sent again, also with the same Idempotency-Key.
+    A call that comes during a run waits. If too many wait, the answer is 429 with the code `limit`. If the job or the
+    cluster is paused, or the job's `overlap` skips the run, it is 409 with the code `not_ready`. In both cases the same
+    call can be sent again, also with the same Idempotency-Key.
     """
     state = await fresh_state(request)
     # A signed call needs no token, so no token says what its name means.
@@ -112,7 +120,12 @@ async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[Starte
     )
     upload, rest = await _upload(request, call.payload)
     payload = Payload((rest,) if rest else (), call.content_type, event.name, event.id, left_out)
-    done = await commit(request, CallHook(key, params, payload if payload != Payload() else None, upload))
+    try:
+        done = await commit(request, CallHook(key, params, payload if payload != Payload() else None, upload))
+    except Refused as refused:
+        if refused.code == "limit":
+            raise TooManyCalls(refused.code, refused.detail, refused.index) from None
+        raise
     _refuse_if_skipped(node_of(request).state, str(done.value), done.index)
     return Reply(started_run(node_of(request).state, str(done.value)), status=202)
 
@@ -136,17 +149,15 @@ def _refuse_if_skipped(state: ClusterState, run_id: str, index: int) -> None:
     reason = skip_reason(state, run_id)
     if reason is None:
         return
-    advice = "send the call again later"
-    if "overlap" in first_code(reason):
-        advice += ', or let calls wait with overlap = "queue_all"'
-    raise Refused("not_ready", f"run {run_id} was skipped: {words(reason)}; {advice}", index)
+    raise Refused("not_ready", f"run {run_id} was skipped: {words(reason)}; send the call again later", index)
 
 
 @serves(api.EMIT_EVENT)
 async def emit_event(request: web.Request, body: RunBody) -> api.Emitted:
     """Emit an event. It starts the jobs that wait for it, with the `params` of the body.
 
-    Paused jobs do not start. The overlap policy of each job applies, too. `skipped` lists the jobs that did not start.
+    A run waits for earlier runs of its job, and for the end of a pause. `skipped` lists the jobs whose `overlap` has
+    skipped the event. If too many runs of one job wait, the event reaches no job, and is refused with the code `limit`.
     """
     key = own_key(request, request.match_info["name"])
     params = read_params(body.params)

@@ -385,7 +385,7 @@ async def delete_job(request: web.Request, _: NoQuery) -> api.JobDeleted:
 
 @serves(api.RUN)
 async def run_job(request: web.Request, body: api.RunBody) -> StartedRun:
-    """Run a job now. The overlap policy applies as for any slot: the run may be skipped, with a reason.
+    """Run a job now. The run waits for earlier runs of the job, unless the job's `overlap` skips it, with a reason.
 
     The run gets the `params` as variables, such as PEERCRON_PARAM_DAY for `day`. An HTTP job sends them as headers,
     such as Peercron-Param-Day.

@@ -34,7 +34,7 @@ from peercron.http_api.auth.visible_node import visible_node
 from peercron.http_api.endpoints import serves
 from peercron.http_api.interfaces import CLOCK, node_of
 from peercron.http_api.parsing.job_bodies import json_or_toml, notes_on_text, only_job
-from peercron.http_api.parsing.newer_keys import refuse_newer_keys
+from peercron.http_api.parsing.newer_keys import refuse_newer_keys, spec_for_level
 from peercron.http_api.parsing.request_parameters import (
     fresh_state,
     own_key,
@@ -105,7 +105,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
 async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     """Return the change that saving a draft would make. If the edited job was deleted meanwhile, the draft is new."""
     spec, state = only_job(own_document(request, await json_or_toml(request))), await fresh_state(request)
-    spec = own_spec(request, state, spec, own_key(request, query.replaces or ""))
+    spec = spec_for_level(state, own_spec(request, state, spec, own_key(request, query.replaces or "")))
     rights = rights_for_plan(rights_of(request), [spec.definition.namespace])
     authorize_definition(request, state, rights, spec.definition)
     if query.replaces:
@@ -204,7 +204,7 @@ async def _for_cluster(
 ) -> tuple[JobsDocument, ApplyJobs]:
     """Return the document as far as it applies to the present jobs, and its command."""
     specs = (own_spec(request, state, spec) for spec in document.specs)
-    specs = (_with_own_task(state, spec) for spec in specs)
+    specs = (spec_for_level(state, _with_own_task(state, spec)) for spec in specs)
     document = replace(document, specs=tuple(await list_cooperatively(specs)))
     document = await _with_reverted_moves(visible_node(request).state, document)
     needed = needed_resources(_author(request), state, document.resources)
