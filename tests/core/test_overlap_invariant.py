@@ -18,7 +18,7 @@ EXTRACT = "default/extract"
 
 def failed_monday_and_live_tuesday() -> tuple[ClusterState, str]:
     """Return a state whose job `extract` forbids overlap and is running, and the id of its failed run and flow."""
-    state = pipeline()
+    state = pipeline(is_forbid_explicit=True)
     begin(state, MONDAY)
     monday = end(state, "extract", FAILED).id
     begin(state, TUESDAY)

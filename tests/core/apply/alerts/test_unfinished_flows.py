@@ -22,7 +22,7 @@ def with_steps(*names: str, **keys) -> WatchedCluster:
     shop = WatchedCluster()
     shop.put(**keys)
     for name in names:
-        shop.put(name, trigger=ManualTrigger(), after=("default/job",), overlap=Overlap.FORBID)
+        shop.put(name, trigger=ManualTrigger(), after=("default/job",), is_forbid_explicit=True)
     return shop
 
 
@@ -72,7 +72,9 @@ def test_the_problem_ends_although_another_step_is_paused() -> None:
 
 @pytest.mark.parametrize(("overlap", "problems"), [(Overlap.QUEUE_ONE, []), (Overlap.FORBID, ["unfinished job"])])
 def test_events_that_share_one_waiting_run_are_no_problem(overlap, problems) -> None:
-    shop = with_steps("load", trigger=EventTrigger("default", "upload"), overlap=overlap)
+    shop = with_steps(
+        "load", trigger=EventTrigger("default", "upload"), overlap=overlap, is_forbid_explicit=overlap is Overlap.FORBID
+    )
     for _ in range(3):
         shop.now_ms += 1
         shop.do(EmitEvent("default", "upload"))

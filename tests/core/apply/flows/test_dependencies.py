@@ -149,7 +149,7 @@ def test_a_newer_outcome_replaces_the_older_one() -> None:
 
 @pytest.mark.parametrize("upstream", [("a",), ("a", "b")], ids=["step of a flow", "after two flows"])
 def test_a_paused_job_is_skipped_when_its_upstream_jobs_have_ended(upstream: tuple[str, ...]) -> None:
-    state = chain(*[(name, ()) for name in upstream], ("last", upstream))
+    state = chain(*[(name, ()) for name in upstream], ("last", upstream), is_forbid_explicit=True)
     done(state, PauseJob("default/last"))
     for name in upstream:
         run_to_end(state, name)
@@ -157,7 +157,7 @@ def test_a_paused_job_is_skipped_when_its_upstream_jobs_have_ended(upstream: tup
 
 
 def test_the_overlap_policy_applies_to_runs_after_other_jobs() -> None:
-    state = chain(("a", ()), ("b", ("a",)))
+    state = chain(("a", ()), ("b", ("a",)), is_forbid_explicit=True)
     run_to_end(state, "a")
     run_to_end(state, "a")
     assert ledger_of(state, "b")[0][0] == "skipped"
@@ -356,4 +356,5 @@ def test_while_the_cluster_is_paused_no_job_runs_after_another() -> None:
     done(state, PauseCluster())
     run_to_end(state, "a")
     run_to_end(state, "b")
-    assert ledger_of(state, "c") == ledger_of(state, "d") == [("skipped", "the cluster was paused")]
+    assert [(run.job_key, run.is_held) for run in state.runs.values()] == [("default/c", True)]
+    assert ledger_of(state, "d") == [("skipped", "the cluster was paused")]

@@ -138,8 +138,8 @@ def test_a_run_repeated_with_alone_starts_no_later_steps() -> None:
 @pytest.mark.parametrize("is_live", [False, True])
 def test_a_repeated_run_that_overlap_skips_leaves_its_flow_unchanged(name: str, is_live: bool) -> None:
     state = cluster("a")
-    put(state, "extract", trigger=EveryTrigger(SECOND))
-    add(state, "load", "extract")
+    put(state, "extract", trigger=EveryTrigger(SECOND), is_forbid_explicit=True)
+    add(state, "load", "extract", is_forbid_explicit=True)
     add(state, "report", "load", overlap=Overlap.QUEUE_ALL)
     begin(state, MONDAY)
     monday = {each: end(state, each) for each in ("extract", "load")}
@@ -335,7 +335,7 @@ def test_a_flow_can_wait_until_all_steps_of_the_previous_flow_have_ended() -> No
 def overlaps_of_a_busy_step(policy: FlowPolicy, overlap: Overlap) -> tuple[ClusterState, list[str]]:
     """Let a flow reach `clean_a` while this job runs by hand. Return the state and the violated overlap policies."""
     state = pipeline(flow=policy)
-    add(state, "clean_a", "extract", overlap=overlap)
+    add(state, "clean_a", "extract", overlap=overlap, is_forbid_explicit=overlap is Overlap.FORBID)
     done(state, RunJob("default/clean_a", alone=True))
     begin(state, MONDAY)
     history = History(live_runs=dict(state.live_runs))

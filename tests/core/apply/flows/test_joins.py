@@ -355,7 +355,7 @@ def hang(cluster, name, until_ms):
 
 @pytest.mark.parametrize("name", ["extract", "clean", "load"])
 def test_a_slot_that_overlap_cuts_short_is_a_problem_until_it_is_repaired(start, name):
-    cluster = start(*CHAIN)
+    cluster = start(*[replace(each, is_forbid_explicit=True) for each in CHAIN])
     hang(cluster, name, MONDAY + DAY + NOON)
     cluster.settle()
     assert list(cluster.state.problems) == ["unfinished default/extract"], "Monday's success does not help Tuesday"

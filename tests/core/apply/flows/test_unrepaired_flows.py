@@ -140,7 +140,7 @@ def test_the_end_of_a_slots_first_flow_does_not_hide_a_failed_repetition():
 
 
 def test_a_step_that_overlap_has_skipped_stays_a_problem():
-    shop = Shop(overlap=Overlap.FORBID)
+    shop = Shop(overlap=Overlap.FORBID, is_forbid_explicit=True)
     flows = [shop.do(CallHook("default/split")) for _ in range(3)]
     for _ in flows:
         shop.ends("split")
@@ -376,7 +376,7 @@ def test_a_failed_step_that_a_repair_makes_needless_has_no_problem():
 
 def test_an_event_that_overlap_skips_keeps_its_params_for_a_repair():
     shop = Shop()
-    put(shop.state, "split", trigger=EventTrigger("default", "order"))
+    put(shop.state, "split", trigger=EventTrigger("default", "order"), is_forbid_explicit=True)
     for order in "12":
         shop.do(EmitEvent("default", "order", (("order", order),)))
     shop.finish()

@@ -129,7 +129,7 @@ def test_a_run_that_is_still_ending_counts_for_overlap(state: ClusterState) -> N
     commit(state)
     done(state, PutJob(JOB))
     done(state, RunJob(JOB.key))
-    assert [run.cancel_requested for run in state.runs.values()] == [True]
+    assert [(run.cancel_requested, bool(run.attempts)) for run in state.runs.values()] == [(True, True), (False, False)]
 
 
 @pytest.mark.parametrize(

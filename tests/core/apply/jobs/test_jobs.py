@@ -326,7 +326,7 @@ def test_pausing_does_not_change_the_revision() -> None:
 
 def test_the_overlap_policy_applies_to_manual_runs() -> None:
     state = cluster("a")
-    row = put(state)
+    row = put(state, is_forbid_explicit=True)
     first, second = (done(state, RunJob("default/job")).value for _ in range(2))
     assert (first, second) == (f"{row.uid}/m3", f"{row.uid}/m4")
     assert only_run(state).id == first

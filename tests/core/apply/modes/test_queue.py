@@ -268,8 +268,10 @@ def test_the_overlap_policy_counts_unsettled_slots() -> None:
 def test_the_number_of_waiting_slots_is_limited() -> None:
     state = cluster("a")
     posting_job(state, overlap=Overlap.ALLOW, nodes=("nobody",))
-    for _ in range(POSTED_RUNS_MAX + 1):
+    for _ in range(POSTED_RUNS_MAX):
         done(state, RunJob("default/mails"))
+    assert apply(state, RunJob("default/mails"), NOW).code is Refusal.LIMIT
+    fired(state, NOW + SECOND, name="mails")
     assert len(state.runs) == POSTED_RUNS_MAX
 
 

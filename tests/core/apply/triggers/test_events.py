@@ -72,9 +72,9 @@ def test_an_event_with_invalid_params_starts_no_job() -> None:
     assert not state.runs
 
 
-def test_an_event_for_a_paused_job_is_skipped_with_the_reason() -> None:
+def test_an_event_for_a_paused_job_with_forbid_is_skipped_with_the_reason() -> None:
     state = cluster("a")
-    put(state, trigger=DEPLOYED)
+    put(state, trigger=DEPLOYED, is_forbid_explicit=True)
     done(state, PauseJob("default/job"))
     done(state, EmitEvent("default", "deployed"))
     (entry,) = entries_of(state, job(state).uid)
@@ -299,4 +299,4 @@ def test_several_items_of_one_command_are_one_event(paused: bool) -> None:
     if paused:
         done(state, PauseJob("default/job"))
     assert done(state, ReplayItems("default", "q", 9)).value == 2
-    assert [len(state.runs), len(state.ledger)] == [not paused, paused]
+    assert [run.is_held for run in state.runs.values()] == [paused]

@@ -109,7 +109,7 @@ def test_a_file_that_returns_starts_the_job_once_more():
 
 @pytest.mark.parametrize("obstacle", ["pause", "overlap"])
 def test_a_file_that_got_no_run_keeps_its_chance(obstacle):
-    state = watching()
+    state = watching(is_forbid_explicit=True)
     if obstacle == "pause":
         done(state, PauseJob(job(state).key))
     else:
