@@ -48,7 +48,8 @@ class Node:
     def spawn(self) -> None:
         assert not self.alive, f"{self.name} is already running"
         # The processes that the node starts in other directories must run the same code.
-        environ = os.environ | ({"PYTHONPATH": str(self.checkout)} if self.checkout else {})
+        environ = os.environ | {"PEERCRON_STOP_WAIT": "1s"}  # a benchmark leaves runs behind
+        environ |= {"PYTHONPATH": str(self.checkout)} if self.checkout else {}
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.checkout, env=environ

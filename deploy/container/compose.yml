@@ -28,6 +28,7 @@ x-node: &node
   # An init process collects zombie processes of jobs.
   init: true
   restart: unless-stopped
+  # A stopping node waits a minute for its runs.
   stop_grace_period: 90s
   read_only: true
   tmpfs: [/tmp]

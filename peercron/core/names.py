@@ -27,6 +27,8 @@ RESULTS_DROPPED: Final = "PEERCRON_RESULTS_DROPPED"
 ANY_STEP: Final = "*"
 #: The variable that asks a Python step for its value also if that is no dict.
 ANY_RESULT: Final = "PEERCRON_ANY_RESULT"
+#: The variable that tells a node that the attempt is of a call without retries.
+ONE_RUN: Final = "PEERCRON_ONE_RUN"
 #: The owner of the jobs of an imported crontab begins with this.
 CRONTAB_OWNER: Final = "crontab:"
 #: The owner of the jobs that a Python module declares begins with this.

@@ -118,7 +118,7 @@ class SystemdReporter:
         if self._reporting is not None:
             self._reporting.cancel()
             self._reporting = None
-            notify("STOPPING=1\nSTATUS=ends its jobs")
+            notify("STOPPING=1\nSTATUS=waits for its runs")
             if wait_s:
                 notify(f"EXTEND_TIMEOUT_USEC={round((wait_s + STOP_S) * 1e6)}")
 

@@ -30,7 +30,7 @@ EXIT_S: Final = 1.0
 YIELD_S: Final = 5.0
 #: How long `start` waits for the node's address. The process goes on trying afterwards.
 ADDRESS_S: Final = 10.0
-#: How long the last process waits for the end of its node.
+#: How long the last process waits for the end of its node, besides the time that the node gives its runs.
 NODE_END_S: Final = 30.0
 #: A node with so many unread bytes is disconnected.
 UNSENT_BYTES_MAX: Final = 8 * LINE_BYTES_MAX
@@ -95,7 +95,7 @@ class Attachment:
         try:
             if self._writer is not None:
                 self._send(messages.Bye())
-                await asyncio.wait([self._task], timeout=NODE_END_S)
+                await asyncio.wait([self._task], timeout=self._shutdown_s + NODE_END_S)
         finally:
             self._task.cancel()
             await asyncio.wait([self._task])

@@ -29,6 +29,7 @@ from peercron.execution.attached.records import lock_record, mark_begun
 from peercron.execution.constants import REASON_CHARS_MAX
 from peercron.execution.job_classes.work import result_of
 from peercron.execution.outputs.output import Output
+from peercron.execution.stop_wait import QUIET_S, waiting_text
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.error_scopes import untracked
 from peercron.jobs.job_class import note_on_success
@@ -244,7 +245,11 @@ class ApplicationJobs:
         if self._loading is not None:
             self._loading.cancel()
         try:
-            await self._tasks.wait(wait_s)
+            await self._tasks.wait(min(wait_s, QUIET_S))
+            if wait_s > QUIET_S:
+                if jobs := [each.variables["PEERCRON_JOB"] for each in self._attempts.values() if not each.is_over]:
+                    log.warning("%s", waiting_text(jobs, wait_s))
+                await self._tasks.wait(wait_s - QUIET_S)
             self._warn_unfinished(wait_s)
             self._cancel_all(reasons.APPLICATION_STOPPED)
             await self._tasks.wait(CANCEL_S)

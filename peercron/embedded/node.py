@@ -78,7 +78,8 @@ class Node:
             `expect` and for a worker, else False.
         recover_after: with `expect`, recover the cluster when most of its voters have been absent from DNS this long,
             such as "2m". This can lose calls, and run slots twice. Default: PEERCRON_RECOVER_AFTER, or else never.
-        shutdown_timeout: how long the jobs in this process get to finish when it stops. It then cancels them.
+        shutdown_timeout: how long the runs in this process get to finish when it stops. It then cancels them. The last
+            process of a host also waits this long for the runs that have a process of their own.
         data_dir: folder for the data of the node. It must survive a restart, unless `leave` is true.
         options: further options of `peercron node`, such as ["--secret-file", "/run/secrets/peercron"].
         enabled: if False, do not attach; `client` still works. Default: PEERCRON_EMBEDDED, or else False in tests, in
@@ -95,7 +96,7 @@ class Node:
         expect: int | None = None,
         leave: bool | None = None,
         recover_after: str | timedelta | None = None,
-        shutdown_timeout: str | timedelta = "5s",
+        shutdown_timeout: str | timedelta = "25s",
         data_dir: str | os.PathLike[str] = DEFAULT_FOLDER,
         options: Sequence[str] = (),
         enabled: bool | None = None,

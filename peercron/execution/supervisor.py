@@ -30,6 +30,7 @@ from peercron.execution.outputs.pruner import OutputPruner
 from peercron.execution.outputs.syncer import OutputSyncer
 from peercron.execution.outputs.unwritten_outputs import text_in_place_of_file
 from peercron.execution.process_attempts import CommandAttempts, file_stem
+from peercron.execution.stopped_calls import after_stop
 from peercron.execution.task_notes import with_task_notes
 from peercron.system.host.file_status import is_file
 from peercron.system.telemetry.job_lines import Origin
@@ -46,6 +47,17 @@ def application_of(executor: Executor) -> Application | None:
 def failure_reports_of(executor: Executor) -> FailureReports | None:
     """Return the way to the application's log, or None. The scheduler for development has one without a supervisor."""
     return getattr(application_of(executor) or executor, "failures", None)
+
+
+def jobs_at_stop(executor: Executor, *, restart: bool) -> list[str]:
+    """Return the keys of the jobs that run, or nothing if a stop or a restart would end none of their attempts."""
+    return [] if restart and not executor.ends_with_node() else [spec.job_key for spec in executor.running.values()]
+
+
+def stop_wait_s(executor: Executor, stop_wait_ms: int) -> float:
+    """Return how long a stop waits for the runs. The node of an application uses the rest of `shutdown_timeout`."""
+    application = application_of(executor)
+    return max(stop_wait_ms / 1000, application.processes.shutdown_left_s() if application else 0.0)
 
 
 class Supervisor:
@@ -89,6 +101,7 @@ class Supervisor:
             self.application = Application(
                 config, config.attached, clock, self._commands, self._handle_start, self._handle_result
             )
+            config.attached.running = lambda: self._running
             self._commands.environment = self._calls.environment = self.application.environment
         self._running: dict[tuple[str, int], AttemptSpec] = {}
         self._ended: dict[tuple[str, int], None] = {}
@@ -402,6 +415,7 @@ class Supervisor:
             self.application.processes.close()
             for key in await self.application.attempts.close(grace_s, spare=self._running if restarts else ()):
                 del self._running[key]
+            await asyncio.sleep(0)  # `_handle_result` has scheduled the last reports
 
     async def scan(self, *, renew_class_processes: bool = False) -> list[ImportedModule]:
         """Import the configured modules in a new process, and return what each defines, or why it failed.
@@ -515,6 +529,8 @@ class Supervisor:
     def _finish(self, result: AttemptResult) -> None:
         key = (result.run_id, result.token)
         spec = self._running.pop(key)
+        if self._closing:
+            result = after_stop(spec, result)
         result = with_task_notes(spec, result)
         if self._forwarder is not None:
             self._forwarder.end(_output_name(*key))

@@ -23,7 +23,8 @@ from peercron.execution.probes.schedule import ProberProtocol, target
 from peercron.execution.reconciler.health_reports import Duty, HealthReports
 from peercron.execution.reconciler.process_count import keep_count_reported
 from peercron.execution.reconciler.reconciler import Reconciler
-from peercron.execution.supervisor import application_of
+from peercron.execution.stop_wait import wait_for_runs
+from peercron.execution.supervisor import application_of, jobs_at_stop, stop_wait_s
 from peercron.formats.wire import worker_messages as wire
 from peercron.formats.wire.worker_messages import Checks
 from peercron.system.background_tasks import Tasks, failures_to
@@ -225,8 +226,12 @@ class Worker:
         await self._wait(lambda: self._assignments.is_stopping or not self.session.may_be_open, MARK_S)
         if restart:
             await self._reconciler.prepare_restart()
-        are_left = self.supervisor.ends_with_node if restart else lambda: bool(self.supervisor.running)
-        await self._wait(lambda: self.hurry.is_set() or not are_left(), self.settings.stop_wait_ms / 1000)
+        await wait_for_runs(
+            lambda: (
+                () if self.hurry.is_set() or self.ended.is_set() else jobs_at_stop(self.supervisor, restart=restart)
+            ),
+            stop_wait_s(self.supervisor, self.settings.stop_wait_ms),
+        )
         try:
             async with asyncio.timeout(GRACE_S + KILL_WAIT_S):
                 await (self.supervisor.detach if restart else self.supervisor.close)(GRACE_S)

@@ -89,13 +89,19 @@ class ForkedNode:
 
 
 def fork_node(
-    args: Sequence[str], output: int, namespace: str = "", *, release: Sequence[str] = (), open_files_max: int = 0
+    args: Sequence[str],
+    output: int,
+    namespace: str = "",
+    *,
+    release: Sequence[str] = (),
+    open_files_max: int = 0,
+    environ: dict[str, str] | None = None,
 ) -> ForkedNode:
     """Run `python -m ARGS` with this process's environment. File descriptor `output` gets its stdout and stderr.
 
     `release` has the variables with which Python imports a release, as NAME=VALUE.
     """
-    environment = dict(os.environ) | dict(variable.split("=", 1) for variable in release)
+    environment = {**os.environ, **(environ or {})} | dict(variable.split("=", 1) for variable in release)
     request = {"args": args, "environment": environment, "folder": os.getcwd(), "namespace": namespace}
     request["open_files_max"] = open_files_max
     results, theirs = os.pipe()

@@ -76,7 +76,7 @@ class Terminal:
         self.directory.mkdir()
         own = {name: value for name, value in os.environ.items() if not name.startswith(("PEERCRON_", "PYTEST_"))}
         own |= {"PATH": f"{Path(sys.executable).parent}:{own['PATH']}", "TZ": "UTC", "COLUMNS": "120"}
-        own |= {"PYTHONUNBUFFERED": "1", "HOME": str(folder)}
+        own |= {"PYTHONUNBUFFERED": "1", "HOME": str(folder), "PEERCRON_STOP_WAIT": "1s"}
         own |= {name: self.localized(value) for name, value in environment.items()}
         self._shell = subprocess.Popen(
             ["bash"], stdin=subprocess.PIPE, cwd=self.directory, env=own, text=True, start_new_session=True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 import signal
 import subprocess
@@ -93,6 +94,8 @@ class Node:
     process: subprocess.Popen[bytes] | ForkedNode | None = None
     #: Both limits of the open files of the process; 0: those of this process.
     open_files_max: int = 0
+    #: Further variables of the process. Most tests leave runs behind, for which a stop must not wait a minute.
+    environ: dict[str, str] = field(default_factory=lambda: {"PEERCRON_STOP_WAIT": "1s"})
 
     @property
     def alive(self) -> bool:
@@ -108,12 +111,13 @@ class Node:
         release, rest = _split_release(self.command)
         with self.log.open("ab") as log:
             if self.forked and rest[:2] == [sys.executable, "-m"] and rest[2] in FORKED_MODULES:
-                options = {"release": release, "open_files_max": self.open_files_max}
+                options = {"release": release, "open_files_max": self.open_files_max, "environ": self.environ}
                 self.process = fork_node(rest[2:], log.fileno(), self.namespace, **options)
                 return
             limit = ["sh", "-c", f'ulimit -n {self.open_files_max}; exec "$@"', "sh"] if self.open_files_max else []
             command = [*(namespace_command(self.namespace) if self.namespace else ()), *limit, *self.command]
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            environ = os.environ | self.environ
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environ)
 
     def signal(self, number: signal.Signals) -> None:
         assert self.process is not None

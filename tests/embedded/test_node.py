@@ -150,7 +150,7 @@ def test_the_shutdown_timeout_must_be_a_duration(timeout: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("keys", "wait_s"), [({}, 5), ({"shutdown_timeout": "2m"}, 120), ({"shutdown_timeout": timedelta()}, 0)]
+    ("keys", "wait_s"), [({}, 25), ({"shutdown_timeout": "2m"}, 120), ({"shutdown_timeout": timedelta()}, 0)]
 )
 async def test_jobs_get_the_shutdown_timeout_to_finish(monkeypatch, tmp_path, keys, wait_s) -> None:
     monkeypatch.setattr(peercron.Node, "_attachment", lambda *_: AsyncMock())

@@ -17,7 +17,7 @@ from peercron.clock import ManualClock
 from peercron.core.model.members import Role, Seat
 from peercron.core.model.tokens import KnownTokens
 from peercron.errors import DataDirError, NoLeader
-from peercron.node import node as node_module
+from peercron.execution import stop_wait
 from peercron.node.data_dir.data_dir import RETIRED, DataDir
 from peercron.node.membership.rejoin import ENDED
 from peercron.node.node import Node
@@ -236,15 +236,17 @@ async def test_a_restarting_node_ends_its_session_only_after_its_unextended_atte
 
 @pytest.mark.parametrize("end", ["attempts", "hurry", "failed", "expelled", "time"])
 async def test_a_stopping_node_waits_for_its_attempts(monkeypatch: pytest.MonkeyPatch, end: str) -> None:
-    monkeypatch.setattr(node_module, "POLL_S", 0)
-    running, hurry, failed, ended = {("run", 1): None}, asyncio.Event(), asyncio.Event(), asyncio.Event()
+    monkeypatch.setattr(stop_wait, "POLL_S", 0)
+    running = {("run", 1): SimpleNamespace(job_key="default/mail")}
+    hurry, failed, ended = asyncio.Event(), asyncio.Event(), asyncio.Event()
     node: Any = SimpleNamespace(
         settings=SimpleNamespace(stop_wait_ms=0 if end == "time" else 60_000),
         membership=SimpleNamespace(own=SimpleNamespace(ended=ended)),
+        supervisor=SimpleNamespace(running=running),
         hurry=hurry,
         failed=failed,
     )
-    waiting = asyncio.ensure_future(Node._wait_for_attempts(node, lambda: running))
+    waiting = asyncio.ensure_future(Node._wait_for_attempts(node, restart=False))
     if end != "time":
         await until_idle()
         assert not waiting.done()

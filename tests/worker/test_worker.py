@@ -328,7 +328,7 @@ async def test_a_restart_extends_the_runs_and_leaves_them_to_the_guardian(tmp_pa
 @pytest.mark.parametrize(("away_s", "longest_s"), [(0, 13), (30, 1.1)])
 @in_manual_time
 async def test_a_worker_without_its_cluster_stops_in_time(tmp_path, away_s, longest_s):
-    stage = await Stage(tmp_path).started()
+    stage = await Stage(tmp_path, stop_wait_ms=1_000).started()
     await stage.assign(lost_after_ms=60_000)
     stage.silent.update(URLS)
     await asyncio.sleep(away_s)

@@ -45,7 +45,7 @@ persistence:
   storageClass: ""
 
 # Seconds for which a stopping node waits for its runs. The pod's grace period is 30 seconds longer.
-stopWaitSeconds: 30
+stopWaitSeconds: 60
 
 # With OnDelete, an upgrade stops no voter. A pod gets the new settings when you delete it.
 updateStrategy: RollingUpdate

@@ -35,6 +35,7 @@ PATTERNS: Final[dict[str, dict[str, str]]] = {
         "job_class_missing": _CLASS_MISSING,  # mode slice records a refused attempt as failed
         "engine_missing": _ENGINE_MISSING,
         "engine_error": r"(podman|docker) (cannot|did not) ",
+        "node_stopped": r"the call does not start again, ",
         "exception": r"\w+($|[:;] )",
     },
     "timed_out": {"slice_ended": _SLICE_ENDED},

@@ -12,11 +12,12 @@ from peercron.core.model.params import variable
 from peercron.core.model.policies import Keep, Mode, OnDisconnect
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
+from peercron.core.names import ONE_RUN
 from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.flows.elements import params_with_element, typed_params_json
 from peercron.core.queries.flows.signature_defaults import imported_names, taken_names, variables_for_report
 from peercron.core.queries.flows.step_results import EarlierResults, earlier_results, variables_for_python
-from peercron.core.queries.queues.call_retries import progress_of
+from peercron.core.queries.queues.call_retries import call_of_run, progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import with_item
 from peercron.core.queries.runs.incoming_payloads import event_variables, payload_of, with_payload
@@ -64,6 +65,8 @@ def build_spec(
         del env["PEERCRON_TOKEN"]
     if isinstance(task, ClassTask):
         env |= _variables_for_arguments(state, run, definition)
+    if (call := call_of_run(state, run)) is not None and call[0].has_one_run:
+        env[ONE_RUN] = "1"
     return AttemptSpec(
         run_id=run.id,
         token=attempt.token,

@@ -19,6 +19,7 @@ from peercron.daemon.signals import Signals
 from peercron.execution.attached import messages
 from peercron.execution.attached.messages import Message
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
+from peercron.execution.stop_wait import wait_for_runs
 
 if TYPE_CHECKING:
     from peercron.clock import Clock
@@ -28,8 +29,10 @@ if TYPE_CHECKING:
 #: How long the node waits for a successor of its last process, if that was a server's worker.
 LINGER_S: Final = 15.0
 #: After SIGTERM, the node serves its processes for at most this long, plus the longest time that one of them gives its
-#: jobs. That is 5 s by default, and most service managers kill the node after 30 s.
+#: jobs. A server first lets its requests finish.
 TERMINATE_S: Final = 20.0
+#: The node waits for its runs within the application's `shutdown_timeout`. So its own `--stop-wait` is only a minimum.
+DEFAULT_VARIABLES: Final = {"PEERCRON_STOP_WAIT": "1s"}
 #: The node keeps so many of its newest log lines while no process is attached.
 LOG_LINES_MAX: Final = 1_000
 #: A process with so many unread bytes gets no log lines. With UNSENT_BYTES_MAX, it is disconnected.
@@ -46,6 +49,8 @@ class _Process:
     is_server_worker: bool
     shutdown_s: float
     is_log_paused: bool = False
+    #: When its `shutdown_s` are over, on the clock of the event loop. None: it has not begun to stop.
+    stops_at_s: float | None = None
     _unsent: bytes = b""
     _timer: asyncio.TimerHandle | None = None
 
@@ -83,6 +88,11 @@ class Connections:
         self._processes: list[_Process] = []
         #: The last process, which waits for the end of the node.
         self._last: _Process | None = None
+        #: The workers of a server that have left, and wait for the runs of the node.
+        self._waiting: list[_Process] = []
+        #: When the `shutdown_s` of the last process are over.
+        self._stops_at_s = 0.0
+        attached.shutdown_left_s = self._shutdown_left_s
         self._timer: asyncio.TimerHandle | None = None
         self._is_terminated = False
         self._node: Message | None = None
@@ -134,8 +144,11 @@ class Connections:
             self._end_after(TERMINATE_S + max(each.shutdown_s for each in self._processes))
         self._is_terminated = True
 
+    def _shutdown_left_s(self) -> float:
+        return max((each.shutdown_s for each in self._processes), default=self._stops_at_s - self._loop.time())
+
     def _flush_log(self) -> None:
-        for process in filter(None, (*self._processes, self._last)):
+        for process in filter(None, (*self._processes, *self._waiting, self._last)):
             while self._unsent_log and not process.is_log_paused and not process.writer.is_closing():
                 if process.writer.transport.get_write_buffer_size() > LOG_UNSENT_BYTES_MAX:
                     break
@@ -206,12 +219,36 @@ class Connections:
                 while (line := await reader.readline()).endswith(b"\n"):
                     if isinstance(message := messages.decode(line), messages.PauseLog):
                         self._pause_log(process, message)
+        elif process.stops_at_s is not None and not self._processes:
+            await self._hold(process)
+
+    async def _hold(self, process: _Process) -> None:
+        """Keep the last worker of a server until the runs have ended, or a successor has come.
+
+        If the server is stopping, its container or its service manager kills this node when the worker has exited.
+        """
+        begun = set(self._attached.running())
+
+        def jobs() -> list[str]:
+            return (
+                []
+                if self._processes
+                else [spec.job_key for key, spec in self._attached.running().items() if key in begun]
+            )
+
+        self._waiting.append(process)
+        try:
+            await wait_for_runs(jobs, self._shutdown_left_s())
+        finally:
+            self._waiting.remove(process)
 
     async def _pass_messages(self, process: _Process, jobs: AttachedProcess, reader: asyncio.StreamReader) -> None:
         try:
             while (line := await reader.readline()).endswith(b"\n"):
                 if isinstance(message := messages.decode(line), messages.Bye):
                     return
+                if isinstance(message, messages.Leaving):
+                    process.stops_at_s = self._loop.time() + process.shutdown_s
                 if isinstance(message, messages.PauseLog):
                     self._pause_log(process, message)
                 elif message is not None:
@@ -223,6 +260,7 @@ class Connections:
         self._processes.remove(process)
         if self._processes:
             return
+        self._stops_at_s = process.stops_at_s or self._loop.time() + process.shutdown_s
         if process.is_server_worker and self._lingers and not self._is_terminated:
             self._end_after(LINGER_S)
         else:

@@ -23,7 +23,7 @@ from peercron.daemon.node_imports import import_node
 from peercron.daemon.node_record import record_of
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node import placement
-from peercron.embedded.host_node.connections import Connections
+from peercron.embedded.host_node.connections import DEFAULT_VARIABLES, Connections
 from peercron.embedded.host_node.environment import follow_environment
 from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward_log
 from peercron.embedded.host_node.other_members import OtherMembers, has_ended, is_in_use, old_members
@@ -137,7 +137,7 @@ class HostNode:
         self._find_voters()
         words = placement.command_line(self._spec, self._choose_address(), self._directory, [*self._voters.values()])
         flags = self._read_options(words) if self._spec["options"] else placement.own_flags(words)
-        settings = replace(load(flags, os.environ), has_parent=True)
+        settings = replace(load(flags, DEFAULT_VARIABLES | os.environ), has_parent=True)
         placement.check_founder(self._spec, settings)
         self._record = self._record_of(settings)
         return settings

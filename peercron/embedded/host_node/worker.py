@@ -19,7 +19,7 @@ from peercron.client.node_directory import NodeRecord, write_record
 from peercron.core.names import DEFAULT_NAMESPACE
 from peercron.daemon.run_worker import run_until_stopped
 from peercron.daemon.signals import SignalHandlers, Signals
-from peercron.embedded.host_node.connections import Connections
+from peercron.embedded.host_node.connections import DEFAULT_VARIABLES, Connections
 from peercron.embedded.host_node.environment import follow_environment
 from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward_log
 from peercron.errors import ConfigError, PeercronError, Problem, Refused
@@ -117,7 +117,7 @@ class HostWorker:
         own = {"ephemeral": spec["leaves"], "data_dir": str(folder / "worker"), "import_env": ("*",)}
         is_loud = flags["log_level"] or os.environ.get("PEERCRON_LOG_LEVEL")
         flags = flags | own | ({} if is_loud else {"log_level": "warning"})
-        self._settings: WorkerSettings = replace(load_worker(flags, os.environ), has_parent=True)
+        self._settings: WorkerSettings = replace(load_worker(flags, DEFAULT_VARIABLES | os.environ), has_parent=True)
         self._dependencies = WorkerDependencies(self._settings, attached=self._attached)
         #: Key -> "module:Class" of the jobs that the last import has defined. None: an import is going on.
         self._targets: dict[str, str] | None = {}

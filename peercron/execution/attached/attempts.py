@@ -20,7 +20,7 @@ from peercron.core.limits import NODE_UNSTARTED_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
-from peercron.core.names import RESULTS_MISSING
+from peercron.core.names import ONE_RUN, RESULTS_MISSING
 from peercron.core.run_notes import RESULTS_LACKING
 from peercron.execution import lease, reasons
 from peercron.execution.attached import messages, records
@@ -33,6 +33,7 @@ from peercron.execution.job_classes.process_pool import has_own_process_keys
 from peercron.execution.job_classes.work import work_of
 from peercron.execution.outputs.output import read_end, text_tail
 from peercron.execution.process_attempts import KNOWN_AFTER_ADOPTION, file_stem, launch_message
+from peercron.execution.stopped_calls import after_stop
 from peercron.first_use import dataclass
 from peercron.system.background_tasks import Tasks
 
@@ -220,6 +221,9 @@ class AttachedAttempts:
         keys = {attempt.key for attempt in ending}
         if awaited := [task for task in self._tasks if task.get_name() in keys]:
             await asyncio.wait(awaited, timeout=grace_s)
+        for attempt in ending:  # the next node would start such a call again
+            if attempt.key in self._attempts and ONE_RUN in attempt.spec.env:
+                self._finish(attempt, attempt.ended or Ended(attempt.key, AttemptState.LOST, reasons.NODE_STOPPED))
         left = [(attempt.spec.run_id, attempt.spec.token) for attempt in self._attempts.values()]
         self._attempts.clear()
         self._has_adopted = False
@@ -426,7 +430,8 @@ class AttachedAttempts:
             result=end.result if forced.outcome is AttemptState.SUCCEEDED else end.raised,
             has_filled_disk=usage is not None and usage.has_filled_disk(),
         )
-        self._on_finished(result, end.is_logged)
+        is_stopped = self._processes.is_closed or (attempt.process is not None and attempt.process.is_leaving)
+        self._on_finished(after_stop(spec, result) if is_stopped else result, end.is_logged)
 
     # Messages of the processes.
 

@@ -111,8 +111,8 @@ FIELDS = (
     Field(
         "stop_wait", "DURATION",
         "How long a node that is told to stop waits for its runs, before it ends them. It gets no new runs meanwhile. "
-        "A second SIGTERM or Ctrl-C ends the wait. Default: 1s.",
-        default="1s",
+        "A second SIGTERM or Ctrl-C ends the wait. Default: 1m.",
+        default="1m",
     ),
     Field("dc", "NAME", "Data centre of this node, for the placement of jobs. Example: eu-1."),
     Field("tags", "K=V", "Tag of this node, for the placement of jobs; repeatable. Example: disk=ssd.", Kind.TABLE, {}),
@@ -341,7 +341,7 @@ WORKER_FIELDS = (
     _as_for_nodes(
         "stop_wait",
         "How long a worker that is told to stop waits for its runs, before it ends them. It gets no new runs "
-        "meanwhile. A second SIGTERM or Ctrl-C ends the wait. Default: 1s, or 20s with --ephemeral.",
+        "meanwhile. A second SIGTERM or Ctrl-C ends the wait. Default: 1m.",
     ),
     *map(_as_for_nodes, ("dc", "tags")),
     _as_for_nodes("import", "Python module whose Job classes this worker runs; repeatable. It defines no jobs."),

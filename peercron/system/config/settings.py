@@ -120,7 +120,7 @@ class Settings:
     #: The largest `lost_after` that the node asks for.
     lost_after_max_ms: int = LOST_AFTER_MS_MAX
     #: How long a stopping node waits for its attempts to end by themselves.
-    stop_wait_ms: int = 1_000
+    stop_wait_ms: int = 60_000
     #: How long the node remembers ended runs.
     keep_history_ms: int = KEEP_HISTORY_MS
     #: How long the node keeps the entries of the audit log.

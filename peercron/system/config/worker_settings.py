@@ -35,8 +35,6 @@ from peercron.system.text.decoding import TextError, decode_text
 TOKEN_VARIABLE: Final = "PEERCRON_TOKEN"
 #: The file in the data directory with the authorities that the worker has learned under `--tls auto`.
 AUTHORITIES_FILE: Final = "authorities.pem"
-#: The default of --stop-wait for an ephemeral worker. Kubernetes kills a pod 30 s after its SIGTERM.
-EPHEMERAL_STOP_WAIT_MS: Final = 20_000
 #: A default name has at most this many characters of the host's name.
 HOST_NAME_LENGTH_MAX: Final = 100
 
@@ -65,7 +63,7 @@ class WorkerSettings:
     import_env: tuple[str, ...] = ()
     runs_max: int = NODE_RUNS_MAX
     lost_after_max_ms: int = LOST_AFTER_MS_MAX
-    stop_wait_ms: int = 1_000
+    stop_wait_ms: int = 60_000
     output_bytes_max: int = OUTPUT_BYTES_MAX
     keep_output_ms: int = 0
     smtp: str = field(default="", repr=False)
@@ -101,7 +99,6 @@ def load_worker(flags: Mapping[str, object], environ: Mapping[str, str]) -> Work
     ephemeral = read.get("ephemeral")
     name = read.checked_name(read.get("name") or _default_name(ephemeral=ephemeral))
     usual_dir = Path(tempfile.gettempdir()) if ephemeral else Path("peercron-data") / name
-    waits_long = ephemeral and read.values["stop_wait"].origin == "default"
     for text in misspelt_variables(environ):
         read.warn("misspelt_variable", text)
     settings = WorkerSettings(
@@ -114,7 +111,7 @@ def load_worker(flags: Mapping[str, object], environ: Mapping[str, str]) -> Work
         imports=read.imports(),
         runs_max=read.runs_max(),
         lost_after_max_ms=read.duration_ms("lost_after_max", 0),
-        stop_wait_ms=EPHEMERAL_STOP_WAIT_MS if waits_long else read.duration_ms("stop_wait", 0),
+        stop_wait_ms=read.duration_ms("stop_wait", 0),
         output_bytes_max=read.size("output_max", OUTPUT_BYTES_MAX_MIN),
         keep_output_ms=read.duration_ms("keep_output", KEEP_OUTPUT_MS_MIN),
         smtp=read.smtp(),

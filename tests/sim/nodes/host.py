@@ -313,6 +313,7 @@ class Process:
             insecure=True,
             secret=cluster.secret,
             runs_max=PLACES,
+            stop_wait_ms=1_000,
             durations=cluster.plan.timers,
         )
 

@@ -17,11 +17,11 @@ def test_a_flag_overrides_the_environment_and_that_the_file(tmp_path):
     assert "pcr_secret" not in repr(settings)
 
 
-def test_ephemeral_workers_get_their_own_names_and_wait_longer():
+def test_ephemeral_workers_get_their_own_names_and_wait_a_minute():
     environ = {"PEERCRON_ADDR": "https://a", "PEERCRON_EPHEMERAL": "1"}
     first, second = load_worker({}, environ), load_worker({"stop_wait": "1s"}, environ)
     assert first.name != second.name
-    assert (first.stop_wait_ms, second.stop_wait_ms) == (20_000, 1_000)
+    assert (first.stop_wait_ms, second.stop_wait_ms) == (60_000, 1_000)
 
 
 def test_the_variables_of_the_image_and_of_kubernetes_cause_no_warning():

@@ -66,7 +66,7 @@ class DemoNode:
     def start(self) -> None:
         command = [sys.executable, "-m", "peercron", "--peers", ",".join(self.peers), "--self", self.peer]
         command += ["--name", self.name, "--http", self.http, "--data-dir", str(self.directory / self.name)]
-        command += ["--profile", "demo", "--dc", "demo"]
+        command += ["--profile", "demo", "--dc", "demo", "--stop-wait", "1s"]
         # Leave out the user's PEERCRON_ variables, because they would change the settings of the node.
         environ = {key: value for key, value in os.environ.items() if not key.startswith("PEERCRON_")}
         environ[parent_process.VARIABLE] = str(os.getpid())
