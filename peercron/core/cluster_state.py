@@ -216,7 +216,8 @@ class ClusterState:
     #: Number of waiters of all locks.
     lock_waiting: int = since(2, default=0)
     #: The last results of probe triggers: job uid -> member id -> 1 (passing) or 0 (failing). Only a file probe has a
-    #: result for each member. Any other probe has one result, with the member id "".
+    #: result for each member. Any other probe has one result, with the member id "". A file that
+    #: exists has its `FileIdentity.version` instead of 1, if that is known.
     edges: dict[str, dict[str, int]] = since(2, default_factory=dict)
 
     #: Member id -> Python classes that the member has reported as missing since its session began (absent: none). See

@@ -20,7 +20,6 @@ from typing import Any, Final, TypeVar
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
-from peercron.core.commands.members import OpenSession
 from peercron.core.model.members import MemberInfo, Seat
 from peercron.core.queries.nodes.late_founders import is_placeholder, joined_member
 from peercron.core.reasons import coded
@@ -46,7 +45,7 @@ RELEASES: Final[dict[int, str]] = {
 
 #: A function that returns the feature level that a value needs.
 LevelOf = Callable[[Any], int]
-Row = TypeVar("Row", MemberInfo, OpenSession)
+Row = TypeVar("Row")
 
 
 def objection(state: ClusterState, command: Command, *, name: str = "") -> str:

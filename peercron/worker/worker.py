@@ -84,7 +84,10 @@ class WorkerHealth:
         checks, self._session = message.checks, session
         self._known = {(each.job_uid, each.check.name): each.well for each in checks}
         self._tasks = {each.job_uid: each.task for each in checks if each.task is not None}
-        self._reports.keep(Duty(each.job_uid, each.check.name, self._id, target(each.check, "")) for each in checks)
+        self._reports.keep(
+            Duty(each.job_uid, each.check.name, self._id, target(each.check, "", settles=each.awaits_file))
+            for each in checks
+        )
 
     def end_session(self) -> None:
         """Report nothing until the next list. The probes go on, so the next session gets their verdicts at once."""

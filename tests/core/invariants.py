@@ -732,7 +732,7 @@ class History:
             is_repairing = any(
                 run.is_repair and (run.attempts or run.shards or run.posted or run.definition) for run in rows
             )
-            rows = [run for run in rows if not _may_wait_for_flows(state, run) and not run.is_repair]
+            rows = [run for run in rows if not (_may_wait_for_flows(state, run) or run.is_repair or run.is_held)]
             if is_repairing and not any(run.attempts or run.shards for run in rows):
                 continue  # only a repair is in their way, so they all wait
             # One command can create several steps of a job. The first may start, and the others wait.

@@ -41,7 +41,6 @@ def test_a_shared_file_starts_its_job_once_even_if_a_node_sees_it_after_the_run_
         file.write_text("1\n")
         wait_until_seen(cluster, cluster.others(late), exists=True, jobs=2)
         cluster.leader().kill()
-        file.write_text("1\n2\n")
         for node in cluster.nodes:
             if not node.alive:
                 node.spawn()

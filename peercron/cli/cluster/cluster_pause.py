@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 def pause(for_: float | None, until: str | None) -> None:
     """Pause the schedules of all jobs.
 
-    Slots that come due are skipped, and the ledger says why. Active runs continue, and backfills wait.
-    `peercron resume` ends the pause.
+    Slots that come due are skipped, and calls of webhooks are refused. Active runs continue. Backfills, events, files
+    and jobs with `at` wait until `peercron resume` ends the pause.
     """
     from peercron.formats.api import cluster as api
 
@@ -35,7 +35,7 @@ def pause(for_: float | None, until: str | None) -> None:
     print_record(options, status, (), name="cluster")
     end = options.zone.phrase(until) if (until := status.get("paused_until")) else "`peercron resume`"
     replaced = replaced_pause(options, before, status)
-    print_message(options, f"the cluster is paused: all slots are skipped until {end}{replaced}")
+    print_message(options, f"the cluster is paused: scheduled slots are skipped until {end}{replaced}")
     if options.for_people and (note := note_on_cluster(options)):
         print_message(options, note)
 
@@ -56,12 +56,16 @@ def replaced_pause(options: Options, before: Status | JobView | None, after: Sta
 def resume() -> None:
     """End `peercron pause`.
 
-    Each job continues with its next slot. Slots that were skipped during the pause are not run later. Jobs that were
-    paused with `job pause` stay paused.
+    The work that has waited begins, and each job continues with its next slot. Skipped slots are not run later, so the
+    command names each job whose last slot was skipped, with its repair. Jobs paused with `job pause` stay paused.
     """
     from peercron.formats.api import cluster as api
     from peercron.formats.api.endpoint import NoFields
 
     options = options_of()
-    print_record(options, options.call(api.RESUME, NoFields()), (), name="cluster")
+    resumed = options.call(api.RESUME, NoFields())
+    print_record(options, resumed, (), name="cluster")
     print_message(options, "the cluster is resumed")
+    for each in resumed.get("skipped", ()):
+        name, slot = each["job"].removeprefix("default/"), options.zone.phrase(each["slot"])
+        print_message(options, f"{name}: its last slot, {slot}, fell into the pause; repair: {each['command']}")

@@ -426,8 +426,8 @@ def _print_notes_of_backfill(options: Options, row: Backfilled) -> None:
 def pause(names: tuple[str, ...], for_: float | None, until: str | None, why: str | None) -> None:
     """Pause jobs. Their slots are skipped until the pause ends, and the ledger says why.
 
-    Active runs continue, with their retries: `peercron run cancel --job NAME` stops them. A backfill starts no further
-    slot until the pause ends.
+    Active runs continue, with their retries: `peercron run cancel --job NAME` stops them. Backfills, events and
+    files wait until the pause ends, and calls of the webhook are refused.
     """
     from peercron.formats.api import jobs as api
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from peercron.core.model.alerts import PingSignal
-from peercron.core.model.health_checks import Check
+from peercron.core.model.health_checks import Check, FileProbe
 from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import (
     DEFAULT_MISFIRE,
@@ -160,6 +160,12 @@ class Definition:
     def has_numbered_shards(self) -> bool:
         """Return whether the shards of a run are parts of its work that any node may do, and not one for each node."""
         return bool(self.shards) or self.for_each is not None
+
+    def awaits_file(self, check: Check) -> bool:
+        """Return whether this check starts the job when a file appears."""
+        trigger = self.trigger
+        is_own = isinstance(trigger, ProbeTrigger) and trigger.well and trigger.check == check
+        return is_own and isinstance(check.probe, FileProbe)
 
     @property
     def watched(self) -> tuple[Check, ...]:

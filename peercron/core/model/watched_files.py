@@ -19,6 +19,14 @@ class FileIdentity:
     #: A digest that tells the local file system from those of other hosts, also of clones. Otherwise SHARED_DISK.
     disk: int = SHARED_DISK
 
+    @property
+    def version(self) -> int:
+        """Return a negative digest that changes when the file is written or replaced, or 0 if it is unknown.
+
+        It travels as the last fingerprint, because a worker cannot know whether its member would read a new field.
+        """
+        return min(0, self.fingerprints[-1]) if self.fingerprints else 0
+
 
 @as_struct
 class SeenFile:

@@ -18,6 +18,8 @@ class AssignedCheck:
     #: Member id and address ("host:port") of the node to check.
     subject: str
     address: str
+    #: See `Definition.awaits_file`.
+    awaits_file: bool = False
 
 
 def assigned_checks(state: ClusterState, me: str) -> list[AssignedCheck]:
@@ -33,7 +35,7 @@ def assigned_checks(state: ClusterState, me: str) -> list[AssignedCheck]:
         subjects = [member for member in state.members.values() if may_probe(state, member, definition)]
         checks = [check for check in definition.watched if check.name == TRIGGER_CHECK or not definition.workers]
         found += [
-            AssignedCheck(uid, check, member.info.id, member.info.address)
+            AssignedCheck(uid, check, member.info.id, member.info.address, definition.awaits_file(check))
             for check in checks
             for member in subjects
             if check.by_peers or member.info.id == me

@@ -132,7 +132,7 @@ export function transferLeadership(name) {
 function pauseAll() {
   return ask({
     title: "Pause all schedules?",
-    text: "The planned runs of all jobs are skipped, and are not made up for. Live and queued runs go on.",
+    text: "Scheduled slots are skipped. Events, files and one-time jobs wait. Live and queued runs go on.",
     content: endAndNoteFields("When somebody resumes them", false),
     verb: "Pause all",
     danger: true,

@@ -24,6 +24,7 @@ from peercron.clock import SystemClock
 from peercron.core.limits import FILE_FINGERPRINTS_MAX
 from peercron.core.model.watched_files import SHARED_DISK, FileIdentity
 from peercron.execution.probes.limits import CACHED_DISKS_MAX
+from peercron.execution.probes.settling_files import Content
 from peercron.system.host.machine import boot_id
 from peercron.system.linux import birth_time_ns
 
@@ -70,6 +71,11 @@ def after_removal(absence: FileIdentity | None, file: FileIdentity | None) -> Fi
     if absence.disk != file.disk:  # this host has unmounted it
         return None
     return FileIdentity((*absence.fingerprints, *file.fingerprints)[:FILE_FINGERPRINTS_MAX], file.disk)
+
+
+def with_version(file: FileIdentity | None, content: Content) -> FileIdentity | None:
+    """Return the identity of a file that has stopped changing; see `FileIdentity.version`."""
+    return file and FileIdentity((*file.fingerprints, -_digest(tuple(content))), file.disk)
 
 
 def _identity(facts: list[tuple[str, int, int]], status: os.stat_result) -> FileIdentity | None:

@@ -19,5 +19,7 @@ PID_FILE_BYTES_MAX: Final = 64
 PROCESS_NAME_BYTES_MAX: Final = 15
 #: After a probe has killed its command, it waits this long for the process to exit, in addition to the check's timeout.
 KILL_WAIT_S: Final = 1.0
+#: A watched file counts when it has not changed for this long.
+SETTLE_MS: Final = 5_000
 #: For how many watched files a node remembers the kind of their file system.
 CACHED_DISKS_MAX: Final = 1_024

@@ -9,8 +9,9 @@ from typing import Protocol
 
 from peercron.core.model.health_checks import Check, CheckProgress, CommandProbe, Probe, after_result
 from peercron.core.model.watched_files import FileIdentity
-from peercron.execution.probes.file_identity import after_removal
+from peercron.execution.probes.file_identity import after_removal, with_version
 from peercron.execution.probes.limits import PROBES_AT_ONCE_MAX
+from peercron.execution.probes.settling_files import Settling
 from peercron.execution.probes.single_probe import Prober, Result
 from peercron.first_use import dataclass
 from peercron.system.background_tasks import start_task
@@ -23,11 +24,13 @@ class Target:
     check: Check
     #: The host of the checked node if its peers run the check (see `Check.by_peers`). Otherwise empty.
     host: str
+    #: True: the probe of a file passes only when the file has stopped changing.
+    settles: bool = False
 
 
-def target(check: Check, host: str) -> Target:
+def target(check: Check, host: str, *, settles: bool = False) -> Target:
     """Return the target of a check. Jobs with the same check get equal targets, so one probe serves all of them."""
-    return Target(replace(check, name="", observers=0), host if check.by_peers else "")
+    return Target(replace(check, name="", observers=0), host if check.by_peers else "", settles)
 
 
 class ProberProtocol(Protocol):
@@ -61,6 +64,7 @@ class ProbeSchedule:
         #: The watched files as they were at the last change of their verdict, and when they were last found.
         self._files: dict[Target, FileIdentity | None] = {}
         self._last_found: dict[Target, FileIdentity | None] = {}
+        self._settling: dict[Target, Settling] = {}
         self._slots = asyncio.Semaphore(PROBES_AT_ONCE_MAX)
 
     def keep(self, wanted: Iterable[Target]) -> None:
@@ -68,7 +72,7 @@ class ProbeSchedule:
         targets = dict.fromkeys(wanted)
         for gone in self._tasks.keys() - targets.keys():
             self._tasks.pop(gone).cancel()
-            for table in (self._standings, self._files, self._last_found):
+            for table in (self._standings, self._files, self._last_found, self._settling):
                 table.pop(gone, None)
         for new in targets.keys() - self._tasks.keys():
             self._tasks[new] = start_task(self._watch(new))
@@ -81,6 +85,10 @@ class ProbeSchedule:
         """Return the identity of the file whose coming or going has last changed the verdict, if it is known."""
         return self._files.get(probed)
 
+    def files_settled(self, probed: Target) -> int:
+        """Return how many files have stopped changing at the target's path. `on_change` is called for each."""
+        return self._settling[probed].count if probed in self._settling else 0
+
     async def close(self) -> None:
         """Stop all probes."""
         self.keep(())
@@ -92,8 +100,24 @@ class ProbeSchedule:
             started_s = loop.time()
             async with self._slots:
                 result = await self._prober.look(check.probe, probed.host, check.timeout_ms / 1_000)
-            await self._record(probed, result)
+            await (self._record_file if probed.settles else self._record)(probed, result)
             await self._sleep(max(0.0, check.interval_ms / 1_000 - (loop.time() - started_s)))
+
+    async def _record_file(self, probed: Target, result: Result) -> None:
+        """Record a result for a file that counts only when it has stopped changing. Until then the verdict stays."""
+        settling = self._settling.setdefault(probed, Settling(probed.check))
+        count, (before, detail) = settling.count, self.standing(probed)
+        if settling.note(result.content) and result.content is not None:
+            self._standings[probed] = (CheckProgress(well=True), result.detail)
+            self._files[probed] = with_version(result.file, result.content)
+            if not before.well or settling.count != count:
+                self._on_change()
+        elif not result.well:
+            await self._record(probed, result)
+        elif before.well is None and settling.has_changed:  # it is not the file that was there at first
+            await self._record(probed, Result(False, "the file is still being written"))
+        else:
+            self._standings[probed] = (CheckProgress(before.well), detail)
 
     async def _record(self, probed: Target, result: Result) -> None:
         before, detail = self.standing(probed)

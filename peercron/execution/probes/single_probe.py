@@ -14,6 +14,7 @@ from peercron.core.model.watched_files import FileIdentity
 from peercron.execution.probes.command import run_command
 from peercron.execution.probes.file_identity import identify, identify_absence
 from peercron.execution.probes.limits import PID_FILE_BYTES_MAX, PROCESS_NAME_BYTES_MAX, THREADS_MAX
+from peercron.execution.probes.settling_files import Content, content_of
 from peercron.system.late_imports import load
 from peercron.system.redaction.credentials import without_passwords
 from peercron.system.text.decoding import without_surrogates
@@ -29,6 +30,7 @@ class Result(NamedTuple):
     detail: str
     #: Only from the probe of a file.
     file: FileIdentity | None = None
+    content: Content | None = None
 
 
 class Prober:
@@ -99,7 +101,7 @@ def _file(path: str) -> Result:
         return Result(False, f"{path} does not exist", identify_absence(path))
     except (OSError, ValueError):  # only this node may have lost sight of it
         return Result(False, f"{path} does not exist")
-    return Result(True, f"{path} exists", identify(path, status))
+    return Result(True, f"{path} exists", identify(path, status), content_of(path, status))
 
 
 def _pid_file(path: str) -> Result:

@@ -60,6 +60,8 @@ class HealthReports:
         self._duties: list[Duty] = []
         #: The uids of the jobs that share each probe.
         self._jobs_of: dict[Target, list[str]] = {}
+        #: For a watched file: `files_settled` when the file was last reported.
+        self._files_reported: dict[Duty, int] = {}
         #: True while a report is pending, and during the pause after a failed one.
         self._reporting = False
         self._closed = False
@@ -69,6 +71,8 @@ class HealthReports:
         self._duties, self._jobs_of = list(duties), {}
         for duty in self._duties:
             self._jobs_of.setdefault(duty.probed, []).append(duty.job_uid)
+        reported = self._files_reported
+        self._files_reported = {each: reported[each] for each in self._duties if each in reported}
         self._schedule.keep(self._jobs_of)
         self._report()
 
@@ -114,7 +118,14 @@ class HealthReports:
         found = []
         for duty in self._duties:
             standing, detail = self._schedule.standing(duty.probed)
-            if standing.well is not None and self._source.known(duty) is not standing.well:
+            known = self._source.known(duty)
+            if standing.well and duty.probed.settles:
+                settled = self._schedule.files_settled(duty.probed)
+                if not known:
+                    self._files_reported[duty] = settled
+                elif self._files_reported.setdefault(duty, settled) != settled:  # first tell that the former has gone
+                    found.append(HealthReport(duty.job_uid, duty.name, duty.subject, False, "the file was replaced"))
+            if standing.well is not None and known is not standing.well:
                 detail, file = detail[:HEALTH_DETAIL_LENGTH_MAX], self._schedule.file_of(duty.probed)
                 found.append(HealthReport(duty.job_uid, duty.name, duty.subject, standing.well, detail, file))
         return found

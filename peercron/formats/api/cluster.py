@@ -146,13 +146,33 @@ class ClusterPauseBody(JsonObject):
     until: InputInstant | None = None
 
 
+class PausedSlot(TypedDict):
+    """The last slot of a job, which fell into the pause of the cluster and got no run.
+
+    command: the command that does its work
+    """
+
+    job: str
+    slot: Instant
+    command: str
+
+
+class Resumed(Status):
+    """The cluster after the end of its pause.
+
+    skipped: the jobs whose last slot fell into the pause; missing before release 0.8.0
+    """
+
+    skipped: NotRequired[list[PausedSlot]]
+
+
 STATUS: Final = Endpoint[NoQuery, Status](
     "getStatus", "GET", "/v1/status", Scope.READ, Access.LIST, reads=Reads.ONCE, missing_errors=(503,)
 )
 PAUSE: Final = Endpoint[ClusterPauseBody, Status](
     "pauseCluster", "POST", "/v1/cluster:pause", Scope.ADMIN, Access.CLUSTER
 )
-RESUME: Final = Endpoint[NoFields, Status]("resumeCluster", "POST", "/v1/cluster:resume", Scope.ADMIN, Access.CLUSTER)
+RESUME: Final = Endpoint[NoFields, Resumed]("resumeCluster", "POST", "/v1/cluster:resume", Scope.ADMIN, Access.CLUSTER)
 DIGEST: Final = Endpoint[NoQuery, Digest](
     "getDigest", "GET", "/v1/digest", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
 )

@@ -177,7 +177,7 @@ class ReportTrouble(TypedDict):
 
     what: kind of trouble: "failed" or "missed" slots, a run "waiting" for a node, a run that has been "running"
         for a long time, a "lost" node, or a node that was "away" and is back, a "history" that lacks a part of the
-        period, an "unfinished" step of a flow, or a step that a user has "stopped" by a pause or a cancel; a node
+        period, an "unfinished" step of a flow, or a step or a last slot that a user has "stopped"; a node
         with "disconnected" attempts; "repeated" runs of a job, which began more than once or may have;
         other values are kinds of open problems
     name: the job, queue, node or cluster

@@ -210,7 +210,8 @@ class OnTable(Table):
     file: Annotated[
         str | None,
         Key(
-            "start a run when this file appears on a node; the run starts on that node",
+            "start a run when this file has appeared or changed on a node, and has then stayed the same for 5 s; the "
+            "run starts on that node",
             example='"/in/orders.csv"',
             within_team=True,
         ),
@@ -262,7 +263,7 @@ class OnTable(Table):
     rise: Annotated[
         int | None,
         Key(
-            "how many probes in a row must succeed before the target counts as up",
+            "how many probes in a row must succeed before the target counts as up; a file must stay the same for them",
             example="3",
             beside=('tcp = "db:5432"',),
             default_text="2; for files 1",

@@ -36,6 +36,7 @@ from peercron.core.model.triggers import (
 )
 from peercron.core.schedule.slots import unknown_zone
 from peercron.core.schedule.zones import offset_at, zone_in_any_case, zone_named
+from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.health_checks import probe_duration_ms, read_url_probe, render_url_probe
 from peercron.formats.jobspec.inner_tables import OnTable
 from peercron.formats.jobspec.problems import AddProblem, duration_ms, exactly_one_of
@@ -54,7 +55,7 @@ EVERY_PREFIX: Final = "@every "
 DATE_KEYS: Final = ("not_before", "not_after")
 #: Default interval at which a file is checked.
 FILE_INTERVAL_MS: Final = 1_000
-#: Default of `rise` and `fall` for a file. One result is enough, because a file either exists or does not.
+#: Default of `rise` and `fall` for a file. A file that appears must also have stopped changing.
 FILE_STREAK: Final = 1
 HOUR_MS: Final = 3_600_000
 DAY_HOURS: Final = 24
@@ -63,6 +64,8 @@ _WINTER_AND_SUMMER: Final = (1_767_225_600, 1_782_864_000)
 #: The keys of `on` that say what the job waits for.
 _EVENT_SOURCES: Final = ("tcp", "http", "file", "event", "queue")
 #: The values of `on.event` for a file. True: the job starts when the file exists. False: when it is missing.
+#: Other brackets, as in "report [1].csv", are more likely a part of the name.
+_WILDCARD = lazy_pattern(r"[*?]|\[[!^]?(?:\w-\w)+\]")
 _FILE_EVENTS: Final = {"appears": True, "disappears": False}
 #: The values of `on.becomes` for a TCP port or URL. True: the job starts when the probe succeeds. False: when it fails.
 _PROBE_RESULTS: Final = {"good": True, "bad": False}
@@ -304,6 +307,9 @@ def _probe_defaults(*, is_file: bool) -> tuple[int, int, int]:
 
 def _probe(table: OnTable, source: str, add_problem: AddProblem) -> Probe:
     if source == "file":
+        if found := _WILDCARD.search(table.file or ""):
+            advice = "name one file, or give the job a `schedule` and let its command look for files"
+            add_problem("on.file", f"must be one path, without a wildcard like {found[0]}; {advice}")
         return FileProbe(table.file or "")
     if table.http is not None:
         return read_url_probe(table.http, "on.http", add_problem)

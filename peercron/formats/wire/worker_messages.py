@@ -304,6 +304,8 @@ class WorkerCheck:
     well: bool | None = None
     #: The job's task, if it refers to secrets. They are masked in the check's output.
     task: Task | None = None
+    #: See `Definition.awaits_file`. A worker of an older level does not get it.
+    awaits_file: bool = since(8, default=False)
 
 
 @_message("checks")

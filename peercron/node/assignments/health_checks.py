@@ -38,7 +38,12 @@ class HealthReporter:
             return
         self._seen, self._session = now, session
         self._reports.keep(
-            Duty(each.job_uid, each.check.name, each.subject, target(each.check, split_address(each.address)[0]))
+            Duty(
+                each.job_uid,
+                each.check.name,
+                each.subject,
+                target(each.check, split_address(each.address)[0], settles=each.awaits_file),
+            )
             for each in assigned_checks(state, self._member_id)
         )
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.feature_level import row_in_level
 from peercron.core.model.health_checks import CommandProbe
 from peercron.core.placement.eligibility import may_run
 from peercron.core.queries.jobs.jobs_by_topic import CHECKED
 from peercron.core.queries.nodes.health_checks import is_probed_by_members
+from peercron.core.row_copies import replace
 from peercron.execution.secrets.check_output import has_references
 from peercron.formats.wire.worker_messages import Checks, WorkerCheck
 from peercron.node.replication.state_machine import StateMachine
@@ -33,7 +35,12 @@ class CheckLists:
             for group in definition.workers:
                 task = definition.task if has_references(definition.task) else None
                 self._of_groups.setdefault(group, []).extend(
-                    WorkerCheck(uid, check, task=task if isinstance(check.probe, CommandProbe) else None)
+                    WorkerCheck(
+                        uid,
+                        check,
+                        task=task if isinstance(check.probe, CommandProbe) else None,
+                        awaits_file=definition.awaits_file(check),
+                    )
                     for check in (definition.checks if is_probed_by_members(definition) else definition.watched)
                 )
         return had_checks or bool(self._of_groups)
@@ -53,7 +60,7 @@ class CheckLists:
                     if each.job_uid in jobs and may_run(state, row, jobs[each.job_uid].definition)
                 ]
             )
-        checks = tuple([_with_result(state, worker.id, each) for each in listed])
+        checks = tuple([row_in_level(_with_result(state, worker.id, each), row.info.level) for each in listed])
         worker.checks, worker.checks_basis = checks, basis
         if checks != last:
             worker.send(Checks(state.index, checks))
@@ -62,4 +69,4 @@ class CheckLists:
 def _with_result(state: ClusterState, worker_id: str, listed: WorkerCheck) -> WorkerCheck:
     known = state.health.get(listed.job_uid, {}).get((listed.check.name, worker_id, worker_id))
     well = None if known is None else known.well
-    return listed if well is listed.well else WorkerCheck(listed.job_uid, listed.check, well, listed.task)
+    return listed if well is listed.well else replace(listed, well=well)

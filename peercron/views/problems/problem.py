@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 # The kinds that send no alert. All others are the values of `ProblemKind`.
 #: No online node may run a job.
 WAITING: Final = "waiting"
-#: A user has paused or cancelled a step of a flow.
+#: A user has paused or cancelled a step of a flow, or a pause of the cluster has skipped the last slot of a job.
 STOPPED: Final = "stopped"
 #: Attempts may still run on a lost member or worker.
 DISCONNECTED: Final = "disconnected"

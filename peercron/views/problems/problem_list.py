@@ -26,12 +26,14 @@ from peercron.views.jobs.job_nodes import lacks_node
 from peercron.views.name_lists import first_names
 from peercron.views.problems.open_slots import recent_slots
 from peercron.views.problems.own_input import can_repeat_input, is_input_undone
+from peercron.views.problems.paused_slots import paused_slots
 from peercron.views.problems.problem import (
     AWAY,
     DISCONNECTED,
     LATER_SUCCESS,
     NOT_MADE_UP,
     RUNS_AGAIN,
+    STOPPED,
     WAITING,
     ListedProblem,
     PlanningStop,
@@ -120,6 +122,8 @@ def list_problems(state: ClusterState, past: Past, now_ms: int, ahead_ms: int = 
             consumers[queue] = problem
         yield problem
     yield from (_dead_letters(state, key, consumers.get(key)) for key in tuple(state.queues))
+    named = {problem.subject for problem in found if problem.kind == STOPPED}
+    yield from (None if each is None or each.subject in named else each for each in paused_slots(state))
     yield from stuck_calls(state, now_ms - ahead_ms)
     yield from list(_lost_members(state))
     yield from (_disconnected(state, node_id) for node_id in tuple(state.live_attempts))

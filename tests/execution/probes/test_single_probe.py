@@ -47,13 +47,13 @@ async def test_a_process_is_found_by_its_pid_file(tmp_path: Path) -> None:
 async def test_a_pid_file_without_a_living_process_fails(tmp_path: Path, content: str, expected: str) -> None:
     pid_file = tmp_path / "x.pid"
     pid_file.write_text(content)
-    well, detail, _ = await look(ProcessProbe(str(pid_file)))
+    well, detail, *_ = await look(ProcessProbe(str(pid_file)))
     assert not well
     assert expected in detail
 
 
 async def test_a_missing_pid_file_fails(tmp_path: Path) -> None:
-    well, detail, _ = await look(ProcessProbe(str(tmp_path / "none")))
+    well, detail, *_ = await look(ProcessProbe(str(tmp_path / "none")))
     assert not well
     assert "No such file" in detail
 
@@ -66,7 +66,7 @@ async def test_a_zombie_does_not_count_as_a_process(tmp_path: Path) -> None:
     os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222 - the process ends at once
     pid_file = tmp_path / "x.pid"
     pid_file.write_text(str(child))
-    well, _, _ = await look(ProcessProbe(str(pid_file)))
+    well, _, *_ = await look(ProcessProbe(str(pid_file)))
     os.waitpid(child, 0)  # noqa: ASYNC222 - the process has ended
     assert not well
 
@@ -82,7 +82,7 @@ async def test_a_process_is_found_by_its_name(tmp_path: Path) -> None:
     try:
         # The kernel reports the start of a program a moment before it sets the name and the arguments of the process.
         for _ in range(1_000):
-            well, detail, _ = await look(ProcessProbe(name=name))
+            well, detail, *_ = await look(ProcessProbe(name=name))
             if well and Path(f"/proc/{process.pid}/cmdline").read_bytes():  # noqa: ASYNC240
                 break
         assert well

@@ -46,6 +46,7 @@ def problems(table: dict[str, Any]) -> dict[str, str]:
             {"on": {"http": {"url": "http://h/x", "expect": [200]}, "becomes": "good", "interval": "1s", "rise": 1}},
             ProbeTrigger(Check(TRIGGER_CHECK, UrlProbe("http://h/x", (200,)), 1_000, rise=1)),
         ),
+        ({"on": {"file": "/a [1]"}}, ProbeTrigger(Check(TRIGGER_CHECK, FileProbe("/a [1]"), 1_000, rise=1, fall=1))),
         ({"on": {"file": "/in"}}, ProbeTrigger(Check(TRIGGER_CHECK, FileProbe("/in"), 1_000, rise=1, fall=1))),
         (
             {"on": {"file": "/in", "event": "disappears", "fall": 3}},
@@ -83,6 +84,7 @@ def test_an_event_or_queue_has_the_namespace_of_the_job_by_default() -> None:
         ({"on": {"tcp": "a:1", "rise": 0}}, "on.rise", "1 to 100"),
         ({"on": {"http": {"url": "ftp://x"}}}, "on.http.url", "http://"),
         ({"on": {"file": "in"}}, "on.file", "absolute path"),
+        *[({"on": {"file": f"/in/{name}"}}, "on.file", "without a wildcard") for name in ("*.csv", "a?", "a[0-9]")],
         ({"on": {"file": "/in", "event": "burns"}}, "on.event", "must be appears or disappears"),
         ({"on": {"file": "/in", "becomes": "bad"}}, "on.becomes", "only with tcp and http"),
         ({"on": {"event": "a b"}}, "on.event", "letters"),

@@ -219,7 +219,7 @@ async def test_a_node_whose_session_has_ended_reports_nothing() -> None:
 
 async def test_a_report_names_its_file() -> None:
     staged, check = Staged(file=FileIdentity((1,))), Check(TRIGGER_CHECK, FileProbe("/in"), 200, rise=1, fall=1)
-    done(staged.machine.state, PutJob(definition(trigger=ProbeTrigger(check))))
+    done(staged.machine.state, PutJob(definition(trigger=ProbeTrigger(check, well=False))))
     staged.health.after_turn(1)
     await staged.until({"a": True})
     staged.well, staged.file = False, FileIdentity((2,))

@@ -244,7 +244,8 @@ def _overlapping_runs(state: ClusterState, job: Job) -> list[Run]:
     """Return the live runs of the job that count for its overlap policy."""
     live = unblocked_runs(state, job)
     if job.definition.mode is Mode.QUEUE:
-        return [run for run in live if run.posted or run.is_repair]  # not the runs for items of other senders
+        # Not the runs for items of other senders.
+        return [run for run in live if run.posted or run.is_repair or run.is_held]
     return live
 
 

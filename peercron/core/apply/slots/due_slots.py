@@ -178,6 +178,7 @@ def _last_slot_in_pause(state: ClusterState, job: Job, command: Fire, after_ms: 
         return 0
     slot_ms = command.slots[-1]
     is_outdated = command.backlog is not None and command.backlog.trigger != job.definition.trigger
+    after_ms = max(after_ms, state.lost_through_ms)  # before a restore, the slot may have had its run
     if not after_ms < slot_ms <= through_ms or is_outdated or _already_past(state, job, slot_ms):
         return 0
     return slot_ms if _is_last(job, command, slot_ms) else 0

@@ -6,6 +6,7 @@ says which.
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.apply.triggers.events import run_on_event
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FILE_FINGERPRINTS_MAX, FILE_OBSERVERS_MAX, SEEN_FILES_PER_JOB_MAX
@@ -24,7 +25,8 @@ from peercron.core.reasons import coded
 def note_probe(state: ClusterState, job: Job, observer: str, file: FileIdentity | None) -> None:
     """Record the probe's result. Start the job if the result has just changed to the one that the trigger waits for.
 
-    The very first result is only recorded, and never starts the job.
+    The very first result is only recorded, and never starts the job. A file that was replaced while its node
+    was away starts the job too.
 
     A file probe has a separate result on each node. For other probes, the majority of the nodes decides. The last
     result is kept across sessions and leaders, so that a change is noticed even if nodes come and go.
@@ -36,12 +38,23 @@ def note_probe(state: ClusterState, job: Job, observer: str, file: FileIdentity 
     if verdict is None:
         return
     edges, scope = state.edges.setdefault(job.uid, {}), observer if per_node else ""
-    before, edges[scope] = edges.get(scope), int(verdict)
-    if before is not None and bool(before) is not verdict and verdict is trigger.well:
+    version = _version_of(state, file) if per_node and verdict else 0
+    before, edges[scope] = edges.get(scope), version or int(verdict)
+    if before is None or verdict is not trigger.well:
+        return
+    if bool(before) is not verdict or _differ(min(before, 0), version):
         if isinstance(trigger.check.probe, FileProbe):
             run_on_file(state, job, observer, trigger.check.probe.path, file, has_appeared=verdict)
         else:
             run_on_event(state, job, coded("cause_probe_good" if verdict else "cause_probe_bad"), outlasts_pause=False)
+
+
+def _version_of(state: ClusterState, file: FileIdentity | None) -> int:
+    return file.version if file is not None and state.level in rules.FILE_VERSIONS else 0
+
+
+def _differ(version: int, other: int) -> bool:
+    return bool(version and other) and version != other
 
 
 def _result_of(state: ClusterState, job: Job, observer: str) -> bool | None:
@@ -74,7 +87,8 @@ def run_on_file(
         return
     identity = FileIdentity(identity.fingerprints[:FILE_FINGERPRINTS_MAX], identity.disk)
     seen = state.seen_files.get(job.uid, ())
-    known = next((each for each in reversed(seen) if is_same_file(each.identity, identity)), None)
+    alike = [each for each in seen if not _differ(_version_of(state, each.identity), identity.version)]
+    known = next((each for each in reversed(alike) if is_same_file(each.identity, identity)), None)
     if known is not None and observer not in known.observers:
         # Remember the disk of the file server once it reports the file. A clone of the server has another disk, so the
         # clone's copy then counts as a different file.

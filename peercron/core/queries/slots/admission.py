@@ -273,7 +273,7 @@ def unblocked_runs(state: ClusterState, job: Job) -> list[Run]:
     if job.uid not in state.live_flows and not holds_backfills(state, job):
         return [run for run in live if not (run.is_repair and backfill_hold(state, job, run))]
     free = [run for run in live if not waits_for_flow(state, run) and not backfill_hold(state, job, run)]
-    waiting = next((run for run in live if not run.is_repair and waits_for_flow(state, run)), None)
+    waiting = next((run for run in live if not (run.is_repair or run.is_held) and waits_for_flow(state, run)), None)
     if waiting is None:
         return free
     flows = state.live_flows[job.uid]

@@ -21,6 +21,9 @@ from peercron.http_api.interfaces import CERTIFICATES, node_of
 from peercron.http_api.writes.commit import commit
 from peercron.system.cooperative_iteration import iterate_cooperatively
 from peercron.units import parse_instant_ms
+from peercron.views.json_rows import instant
+from peercron.views.problems.advice import advice_for
+from peercron.views.problems.paused_slots import paused_slots
 from peercron.views.workers.workers import worker_summary
 
 
@@ -67,10 +70,17 @@ def end_of_pause(duration: DurationOrSeconds | None, until: str | None) -> tuple
 
 
 @serves(api.RESUME)
-async def resume(request: web.Request, _: NoFields) -> api.Status:
-    """Resume the schedules of all jobs, except the jobs that were paused individually."""
+async def resume(request: web.Request, _: NoFields) -> api.Resumed:
+    """Resume the schedules of all jobs, except the jobs that were paused individually.
+
+    The work that has waited for the end of the pause begins. The answer names the jobs whose last slot was skipped.
+    """
     await commit(request, ResumeCluster())
-    return node_of(request).status()
+    node, skipped = node_of(request), list[api.PausedSlot]()
+    async for problem in iterate_cooperatively(paused_slots(node.state, with_missed=True)):
+        if problem is not None and (repair := advice_for(node.state, problem, problem.since_ms).repair) is not None:
+            skipped.append({"job": problem.subject, "slot": instant(problem.since_ms), "command": repair.command})
+    return {**node.status(), "skipped": skipped}
 
 
 @serves(api.DIGEST)

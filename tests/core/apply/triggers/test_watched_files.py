@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from peercron.core.apply import apply
+from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.commands.members import OpenSession
@@ -135,6 +136,27 @@ def test_a_file_that_got_no_run_keeps_its_chance(obstacle):
 def test_only_the_default_overlap_of_a_job_on_one_node_counts_a_file_once(keys, is_once):
     state = watching(**keys)
     assert [notice(state, node, FILE) for node in (A, B)] == [True, not is_once]
+
+
+@pytest.mark.parametrize(("level", "runs"), [(7, 1), (8, 2)])
+def test_a_file_that_was_replaced_while_its_node_was_away_starts_the_job(level, runs):
+    state = ClusterState()
+    done(state, OpenSession(info("a", level=level), 1))
+    watching(state, [A])
+    for session, version in enumerate((-1, -1, -2), start=2):
+        report(state, A, FileIdentity((1, version)), well=True)
+        end_runs(state)
+        done(state, OpenSession(info("a", level=level), session))
+    assert len(slots(state)) == runs
+
+
+@pytest.mark.parametrize(("level", "is_new"), [(7, False), (8, True)])
+def test_a_shared_file_that_is_overwritten_is_new_for_a_node_that_has_missed_the_former(level, is_new):
+    state = ClusterState()
+    for name in "ab":
+        done(state, OpenSession(info(name, level=level), 1))
+    watching(state, [A, B])
+    assert [notice(state, A, FileIdentity((1, -1))), notice(state, B, FileIdentity((1, -2)))] == [True, is_new]
 
 
 def test_many_workers_share_a_file_within_the_limits():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -15,7 +16,7 @@ from peercron.core.commands.jobs import ApplyJobs, JobsPart, MoveJob, PauseJob, 
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.older_levels import command_for_level
-from peercron.core.commands.runs import RunJob
+from peercron.core.commands.runs import PlaceRun, RunJob
 from peercron.core.commands.shared_state import DeleteKey, PutKey
 from peercron.core.feature_level import level_of
 from peercron.core.limits import LIVE_FLOWS_PER_JOB_MAX, LIVE_RUNS_PER_JOB_MAX, POSTED_RUNS_MAX, QUEUED_SLOTS_MAX
@@ -35,8 +36,22 @@ from peercron.core.planner.planner import Planner
 from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.runs.lookups import entries_of, live_runs
 from peercron.core.reasons import first_code, words
-from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, fired, info, job, put, refused
-from tests.core.invariants import violations
+from tests.core.builders import (
+    NOW,
+    SECOND,
+    cluster,
+    definition,
+    done,
+    finished,
+    fired,
+    info,
+    internal_error,
+    job,
+    put,
+    refused,
+)
+from tests.core.invariants import History, violations
+from tests.core.random_commands import JOBS, some_command
 
 EVENT, DAY = EventTrigger("default", "order"), 86_400 * SECOND
 ONE = Concurrency(per_node=1)
@@ -353,3 +368,47 @@ def test_the_last_slot_of_a_schedule_is_missed_in_a_pause_of_the_cluster():
     lead(state, now_ms=NOW + 5 * SECOND)
     assert outcomes(state) == ["skipped", "missed"]
     assert problem_of(state, ProblemKind.MISSED, "default/job") is not None
+
+
+def test_a_slot_that_a_restore_has_lost_does_not_run_after_the_pause():
+    state = cluster("a")
+    put(state, trigger=AtTrigger(NOW + SECOND))
+    done(state, PauseCluster())
+    state.lost_through_ms = NOW + SECOND
+    lead(state, now_ms=NOW + SECOND)
+    assert outcomes(state) == ["skipped"]
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_random_work_and_pauses_keep_the_invariants(seed):
+    dice, state, history = Random(seed), cluster("a", "b"), History()
+    for step in range(400):
+        command = some_work(dice, state) if step % 3 else some_command(dice, state)
+        assert internal_error(state, apply(state, command, NOW + 100 * step)) is None
+        assert history.violations(state, command) == []
+
+
+def some_work(dice, state):
+    name = dice.choice(JOBS)
+    key = f"default/{name}"
+    running = [run for run in state.runs.values() if run.live_attempt is not None]
+    ended = [entry.run_id for entry in entries_of(state, state.job_uids.get(key, ""))]
+    keys = dice.choice(({}, {}, MODE_QUEUE, {"flow": FlowPolicy(Overlap.QUEUE_ALL)}, {"mode": Mode.PARALLEL}))
+    keys = keys | {"overlap": dice.choice((Overlap.FORBID, *Overlap)), "trigger": EVENT}
+    if dice.random() < 0.3:
+        keys |= {
+            "trigger": ManualTrigger(),
+            "after": tuple(f"default/{each}" for each in dice.sample(JOBS, dice.choice((1, 2)))),
+        }
+    return dice.choice(
+        [
+            PutJob(definition(name, **keys)),
+            *[EmitEvent("default", "order", numbered(state.index))] * 2,
+            RunJob(key, again=dice.choice(["", *ended[-1:]])),
+            dice.choice((PauseCluster(), PauseJob(key))),
+            ResumeCluster(),
+            ResumeJob(key),
+            *[finished(run, dice.choice((AttemptState.SUCCEEDED, AttemptState.FAILED))) for run in running[:3]],
+            *[PlaceRun(run_id) for run_id in [*state.unplaced][:3]],
+        ]
+    )
