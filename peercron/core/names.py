@@ -20,11 +20,12 @@ LETTERS: Final = (
 )
 #: This pattern takes 5 ms to compile, so only a name beyond ASCII compiles it.
 _JOB_NAME: Final = f"[A-Za-z0-9_{LETTERS}][A-Za-z0-9._{LETTERS}-]*"
-#: The variable that tells a step of a flow which results of earlier steps it does not get, and why.
-RESULTS_MISSING: Final = "PEERCRON_RESULTS_MISSING"
-#: The variable that tells a Python step by name which results are lost. ANY_STEP means each one that it lacks.
-RESULTS_DROPPED: Final = "PEERCRON_RESULTS_DROPPED"
+#: Stands for each step whose result a run lacks.
 ANY_STEP: Final = "*"
+#: The key of a call's item for the values of positional-only parameters and of `*args`. No parameter has this name.
+POSITIONAL: Final = "*"
+#: In the flow of a call, this variable lists as JSON the params of a Python step whose text is JSON.
+JSON_PARAMS: Final = "PEERCRON_JSON_PARAMS"
 #: The variable that asks a Python step for its value also if that is no dict.
 ANY_RESULT: Final = "PEERCRON_ANY_RESULT"
 #: The variable that tells a node that the attempt is of a call without retries.

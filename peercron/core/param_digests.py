@@ -12,6 +12,8 @@ KNOWN_DEFAULTS: Final = "PEERCRON_KNOWN_DEFAULTS"
 KNOWN_NAMES: Final = "PEERCRON_KNOWN_NAMES"
 #: Precedes a taken param that the cluster knows only from an earlier attempt; see `queries.flows.signature_defaults`.
 REPORTED: Final = "?"
+#: This variable asks a call with later steps for the names of the arguments that its item has by position.
+ASKS_POSITIONAL: Final = "PEERCRON_ASKS_POSITIONAL"
 #: This variable is set if other jobs run after the attempt's job.
 HAS_LATER_STEPS: Final = "PEERCRON_HAS_LATER_STEPS"
 

@@ -13,14 +13,10 @@ MARK: Final = "note: "
 ENDED_PROCESSES: Final = "the node ended "
 KEPT_FILES: Final = "the files beside the script are kept for now in "
 NO_NAME: Final = "the script ran under a number instead of its name: /var/tmp, /tmp and /dev/shm are full or read-only"
-#: Journals, snapshots and the history have these two facts only as these words in a reason, so code looks for them.
+#: Journals, snapshots and the history have this fact only as these words in a reason, so code looks for them.
 OUTPUT_LOST: Final = "output lost: "
-RESULT_DROPPED: Final = "result dropped: "
-#: Follows RESULT_DROPPED if a step has returned no dict. Later steps of release 0.6.0 expect no such value.
-NO_DICT: Final = "the value is no dict, and "
-RESULTS_LACKING: Final = "results missing: "
 #: The history has an index of the runs with one of these. If they change, it needs another name.
-BEGINNINGS: Final = (MARK, ENDED_PROCESSES, KEPT_FILES, NO_NAME, OUTPUT_LOST, RESULT_DROPPED, RESULTS_LACKING)
+BEGINNINGS: Final = (MARK, ENDED_PROCESSES, KEPT_FILES, NO_NAME, OUTPUT_LOST, "result dropped: ", "results missing: ")
 #: Codes of `core.reasons` whose sentence is a note.
 CODES: Final = ("flow_results_full", "part_results_dropped")
 

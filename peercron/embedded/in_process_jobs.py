@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from peercron.client.own_run import within_attempt
 from peercron.clock import SystemClock
+from peercron.core.dropped_results import with_dropped
 from peercron.embedded.job_modules import JobModules
 from peercron.embedded.job_runs import Ending, JobRun, JobRunner, log_failure, log_retry
 from peercron.execution import reasons
@@ -32,7 +33,6 @@ from peercron.execution.outputs.output import Output
 from peercron.execution.stop_wait import QUIET_S, waiting_text
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.error_scopes import untracked
-from peercron.jobs.job_class import note_on_success
 from peercron.system.background_tasks import Tasks, start_task
 from peercron.system.redaction.masking import NO_MASK
 from peercron.system.serialization.exception_json import exception_json
@@ -337,7 +337,7 @@ class ApplicationJobs:
             attempt.run = self._runner.start(kind, context, attempt.write, success_codes, run_id, attempt.mask)
         if message.renews:
             attempt.expect_renewal()
-        self._tasks.start(self._finish(attempt, attempt.run, client, work, started_ms, note_on_success(kind, context)))
+        self._tasks.start(self._finish(attempt, attempt.run, client, message, started_ms))
 
     def _refusal(self, attempt: _Attempt, message: messages.Run) -> tuple[str, str] | None:
         """Lock the attempt's record. Returns an outcome and a reason if the attempt cannot start here."""
@@ -352,16 +352,18 @@ class ApplicationJobs:
         return None
 
     async def _finish(
-        self, attempt: _Attempt, run: JobRun, client: ClusterClient, work: dict[str, Any], started_ms: int, note: str
+        self, attempt: _Attempt, run: JobRun, client: ClusterClient, message: messages.Run, started_ms: int
     ) -> None:
         ending: Ending = await asyncio.shield(run.task)
+        work = message.work
         result, dropped = result_of(ending.returned, work)
+        dropped = attempt.mask.text(dropped)[:REASON_CHARS_MAX]
         if ending.was_cancelled and attempt.cancelled is not None:
             outcome, reason = attempt.cancelled
         elif ending.reason:
             outcome, reason = "failed", ending.reason
         else:
-            outcome, reason = "succeeded", reasons.with_note(f"result dropped: {dropped}" if dropped else "", note)
+            outcome, reason = "succeeded", "" if message.reads_dropped else with_dropped("", dropped)
         with suppress(Exception):  # the job has ended: an error here must not change its outcome
             async with asyncio.timeout(CLOSE_S):
                 await client.close()
@@ -378,6 +380,7 @@ class ApplicationJobs:
             is_logged=ending.is_logged,
             result=result,
             raised=raised,
+            result_dropped=dropped,
         )
         self._end(attempt, ended)
 

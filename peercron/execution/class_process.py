@@ -56,7 +56,7 @@ from peercron.jobs import class_loader
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.context import RunContext
 from peercron.jobs.error_scopes import own_error_scope, track_failure
-from peercron.jobs.job_class import Job, describe_error, is_coroutine, note_on_success, perform
+from peercron.jobs.job_class import Job, describe_error, is_coroutine, perform
 from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.tracebacks import format_interruption, format_traceback
 from peercron.system import linux
@@ -374,8 +374,6 @@ async def _run(
         await _close(client)
     if isinstance(returned, _Stopped):
         return returned
-    if note := note_on_success(job, context):
-        shepherd.send(note=note)
     result, dropped = result_of(returned, work)
     if result or dropped:
         shepherd.send(result=result, dropped=dropped)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol
 
+from peercron.core.limits import NO_RETRY
 from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.attempt_specs import AttemptSpec as AttemptSpec
 from peercron.core.reconciler.attempt_specs import Until as Until
@@ -86,6 +87,16 @@ class AttemptResult:
     is_tracked: bool = False
     #: True: the attempt has not succeeded, and has filled the disk of the data directory; see `disk_usage`.
     has_filled_disk: bool = False
+    #: Why a successful attempt has no `result`, although it has left one. Empty: it has not.
+    result_dropped: str = ""
+
+
+def without_input(spec: AttemptSpec, now_ms: int) -> AttemptResult:
+    """Return the end of an attempt with a `problem`. A retry would lack the same input."""
+    reason = f"cannot start: {spec.problem}"
+    return AttemptResult(
+        spec.run_id, spec.token, AttemptState.FAILED, None, None, now_ms, reason, retry_after_ms=NO_RETRY
+    )
 
 
 @dataclass(frozen=True, slots=True)

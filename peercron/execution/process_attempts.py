@@ -361,6 +361,7 @@ def _result(spec: AttemptSpec, message: dict[str, Any]) -> AttemptResult:
         deadline_passed=message.get("deadline_passed", False),
         never_started=message.get("never_started", False),
         result=message.get("result", ""),
+        result_dropped=message.get("result_dropped", ""),
         cpu_ms=message.get("cpu_ms", 0),
         peak_bytes=message.get("peak_bytes", 0),
         retry_after_ms=message.get("retry_after_ms", 0),

@@ -24,7 +24,14 @@ from peercron.execution.constants import (
     UNWRITTEN_KEPT_MAX,
 )
 from peercron.execution.http_calls.http_and_tcp_attempts import HttpAttempts
-from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Executor, ImportedModule
+from peercron.execution.interfaces import (
+    AttemptResult,
+    AttemptSpec,
+    ExecutionConfig,
+    Executor,
+    ImportedModule,
+    without_input,
+)
 from peercron.execution.outputs.forwarder import OutputForwarder
 from peercron.execution.outputs.pruner import OutputPruner
 from peercron.execution.outputs.syncer import OutputSyncer
@@ -214,6 +221,8 @@ class Supervisor:
     def _start(self, spec: AttemptSpec) -> None:
         lost_after_s = self._extended.get((spec.run_id, spec.token), 0.0)
         match spec.task:
+            case _ if spec.problem:
+                self._handle_result(without_input(spec, self._clock.wall_ms()))
             case _ if spec.secrets is not None and spec.secrets.problem:
                 now_ms, reason = self._clock.wall_ms(), f"cannot start: {spec.secrets.problem}"
                 self._handle_result(

@@ -1,4 +1,4 @@
-"""Notes that follow from an attempt's task alone: input that it has not got, and work that cannot have ended."""
+"""Notes that follow from an attempt's task alone: work that cannot have ended."""
 
 from __future__ import annotations
 
@@ -6,17 +6,12 @@ from dataclasses import replace
 from functools import reduce
 from typing import Final
 
-from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import ClassTask, CommandTask
+from peercron.core.model.task_kinds import CommandTask
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.execution.reasons import with_note
 from peercron.system.shell.background import Detached, detached_work
 
-ITEM_TOO_LONG: Final = (
-    f"the item is longer than {ITEM_VARIABLE_BYTES_MAX // 1024} KiB, so the job got only its id; unless the job reads "
-    "it from the queue by that id, put a smaller item"
-)
 KILLED_WITH_CONTAINER: Final = (
     "the container ends with its shell, which kills the work in the background; remove the & or setsid, or add a wait"
 )
@@ -29,13 +24,8 @@ def with_task_notes(spec: AttemptSpec, result: AttemptResult) -> AttemptResult:
     """Return the result, with the notes on its task if it is a success."""
     if result.outcome is not AttemptState.SUCCEEDED:
         return result
-    notes = [note for note in (_on_item(spec), _on_container(spec)) if note]
+    notes = [note for note in (_on_container(spec),) if note]
     return replace(result, reason=reduce(with_note, notes, result.reason)) if notes else result
-
-
-def _on_item(spec: AttemptSpec) -> str:
-    has_item = "PEERCRON_ITEM_ID" in spec.env and isinstance(spec.task, CommandTask | ClassTask)
-    return ITEM_TOO_LONG if has_item and spec.env.keys().isdisjoint(("PEERCRON_ITEM", "PEERCRON_ITEM_BASE64")) else ""
 
 
 def _on_container(spec: AttemptSpec) -> str:

@@ -16,21 +16,19 @@ from difflib import get_close_matches
 from inspect import Parameter
 from typing import Any, Final
 
-from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
+from peercron.core.names import POSITIONAL
 from peercron.core.param_digests import REPORTED
 from peercron.jobs.bytecode import attributes_read
 from peercron.jobs.context import Facts, RunContext
 from peercron.jobs.signature_defaults import Defaults, defaults_of
 from peercron.system.serialization import lazy_values
 from peercron.system.serialization.json_conversion import from_json, to_json
-from peercron.system.serialization.lost_subclasses import lost_subclasses
+from peercron.system.serialization.lost_subclasses import has_more_fields, lost_subclasses
 from peercron.system.serialization.pydantic_models import is_model
 from peercron.system.serialization.type_hints import evaluated, signature_of
 
 #: Any function. Its arguments are checked when the job runs.
 Run = Callable[..., Any]
-#: The key of an item for the values of positional-only parameters and of `*args`. No parameter can have this name.
-POSITIONAL: Final = "*"
 #: Without an annotation, the text of a param is read as the type of its default, if this type is listed here.
 _VALUES: Final = (str, int, float, bytes, list, dict, tuple, set, date, timedelta)
 #: Those of them that arrive as another type, because JSON lacks them.
@@ -138,6 +136,9 @@ class Parameters:
             self._check_class(parameter, name, value)
             if type(value) in _SCALARS and parameter.annotation is not parameter.empty:
                 self._check_scalar(parameter, name, value)
+            elif isinstance(value, str) and type(parameter.default) is bool and parameter.annotation is parameter.empty:
+                advice = f"pass True or False, or annotate {name} with the types that it takes"
+                raise TypeError(f"{self._name}: {name}: its default is a bool, but the call has text; {advice}")
         only = sum(each.kind is each.POSITIONAL_ONLY for each in self._positional)
         unnamed = len(args) if len(args) > len(self._positional) else min(only, len(args))
         by_name = {each.name: value for each, value in zip(self._positional[unnamed:], args[unnamed:], strict=False)}
@@ -162,17 +163,17 @@ class Parameters:
             log.warning("%s: the text for %s arrives as a %s: %s", self._name, name, type(converted).__name__, advice)
 
     def check_classes(self, params: Mapping[str, object]) -> None:
-        """Raise TypeError if a model among the params of the job would arrive as its base class."""
+        """Raise TypeError if a record among the params of the job would arrive as its base class."""
         for parameter, name, value in self._pairs((), params):
             self._check_class(parameter, name, value)
 
     def _check_class(self, parameter: Parameter, name: str, value: object) -> None:
-        """Raise TypeError if a model would arrive as its base class. Only warn of a dataclass."""
+        """Raise TypeError if a model, or a dataclass with fields of its own, would arrive as its base class."""
         if isinstance(value, _SCALARS) or parameter.annotation is parameter.empty:
             return
         for own, base in lost_subclasses(value, self._evaluated(parameter.annotation)):
             message = f"{self._name}: {name}: {loss_in_words(own, base, 'pass')}"
-            if is_model(own):
+            if is_model(own) or has_more_fields(own, base):
                 raise TypeError(message)
             log.warning("%s", message)
 
@@ -200,6 +201,16 @@ class Parameters:
         if self._defaults is None:
             self._defaults = defaults_of(self._function, self._open.values())
         return self._defaults
+
+    def positional_names(self, item: object) -> tuple[str, ...] | None:
+        """Return the parameters for the arguments that an item has by position.
+
+        Returns None if it has none, or if a decorator supplies further ones, and so may shift them.
+        """
+        if not isinstance(item, dict) or not isinstance(args := item.get(POSITIONAL), list):
+            return None
+        named = {name: value for name, value in item.items() if name != POSITIONAL}
+        return None if self._is_incomplete(args, named) else tuple(each.name for each in self._positional[: len(args)])
 
     def as_run(self) -> Run:
         """Return a function that takes the context, and calls the job's function with the arguments of the run."""
@@ -233,12 +244,6 @@ class Parameters:
         self._check_taken(ctx, params)
         if self._gets_only_context(ctx, given):
             return [ctx], {}
-        if ctx.facts.item_too_long and len(self._open) == len(self._all):
-            problem = (
-                f"item {ctx.item_id} is longer than {ITEM_VARIABLE_BYTES_MAX} bytes, which is too long for arguments"
-            )
-            advice = "add a parameter ctx, and read the item over HTTP by its ID, ctx.item_id"
-            raise ArgumentError(f"{self._name}: {problem}; {advice}")
         has_positional = isinstance(given.get(POSITIONAL), list)
         args = given.pop(POSITIONAL) if has_positional else []
         self._check_surplus(ctx, args, given)
@@ -250,6 +255,9 @@ class Parameters:
             is_text = name in params and name not in fields
             if name in ctx.facts.typed_params:
                 converted = self._element(parameter, name, ctx.facts.typed_params[name])
+            elif ctx.facts.json_params is not None and name not in ctx.facts.inherited_params:
+                passed = json.loads(str(value)) if name in ctx.facts.json_params else value
+                converted = self._element(parameter, name, passed)
             else:
                 converted = self._argument(parameter, name, value, is_call=is_call, is_text=is_text)
             if parameter is self._rest:
@@ -264,11 +272,7 @@ class Parameters:
             if is_call:
                 raise self._outdated(f"no argument {name}")
             command = f"peercron job run {ctx.job.removeprefix('default/')} --param {name}=VALUE"
-            of_flow = "; a step gets no arguments of a call, so return it from an earlier step and read ctx.results"
-            is_step = bool(dict.keys(ctx.results))
-            raise ArgumentError(
-                f"{self._name} needs the param {name}: give it a default, or use {command}" + of_flow * is_step
-            )
+            raise ArgumentError(f"{self._name} needs the param {name}: give it a default, or use {command}")
         return self._as_call(values, rest, more)
 
     def _check_element(self, ctx: Any, given: Mapping[str, object]) -> None:
@@ -292,7 +296,7 @@ class Parameters:
 
     def _check_taken(self, ctx: Any, params: Mapping[str, str]) -> None:
         """Raise ArgumentError if the step took a param of its flow when that began, and this code would not get it."""
-        for name in [name for name in ctx.facts.taken_params if not self._is_only_noted(ctx.facts, name)]:
+        for name in [each.removeprefix(REPORTED) for each in ctx.facts.taken_params if self._counts(ctx.facts, each)]:
             if self._more is None and not self.lacks(name, ()):
                 what, advice = self._shown(), "keep a removed or renamed parameter while such flows wait"
             elif name not in params and name not in ctx.params:
@@ -304,28 +308,21 @@ class Parameters:
                 f"the step took it when the flow began; {advice}, and retry the flow"
             )
 
-    def _is_only_noted(self, facts: Facts, name: str) -> bool:
-        """Return whether the code may have lost this taken param before the flow began, and on purpose.
+    def _counts(self, facts: Facts, taken: str) -> bool:
+        """Return False if the code may have lost this taken param before the flow began, and has not renamed it.
 
-        If the last import still has the parameter, it counts as renamed only if a new parameter gets no value.
+        That may be so if the cluster still knows the parameter, or if no import has declared it. It then counts as
+        renamed if a parameter that may be new has no value.
         """
-        if name.startswith(REPORTED):
-            return True
-        is_unimported = name in facts.imported_params and self._more is None and not self.lacks(name, ())
-        return is_unimported and {*self.names()} <= {*facts.imported_params, *facts.params}
-
-    def note_on_params(self, facts: Facts) -> str:
-        """Return the note for a run that has succeeded without a param which the function used to take, or ""."""
-        names = [name.removeprefix(REPORTED) for name in facts.taken_params]
-        lost = [name for name in names if self._more is None and not self.lacks(name, ())]
-        if not lost:
-            return ""
-        what = f"{self._shown()} has not got the flow's param {', '.join(lost)}, which it took before a deployment"
-        advice = "enter peercron reload" if facts.imported_params else "if it was renamed, check the step's work"
-        return f"{what}; {advice}"
+        name = taken.removeprefix(REPORTED)
+        if self._more is not None or self.lacks(name, ()):
+            return name == taken
+        if name in facts.imported_params:
+            return not {*self.names()} <= {*facts.imported_params, *facts.params}
+        return name == taken or not {*self.names()} <= {*facts.params}
 
     def _element(self, parameter: Parameter, name: str, value: object) -> object:
-        """Convert the element of a part like the argument of a call. A number also fits a parameter for text."""
+        """Convert an element or an argument of a flow as for a call. A number also fits a parameter for text."""
         try:
             return self._argument(parameter, name, value, is_call=True)
         except ArgumentError:
@@ -363,7 +360,8 @@ class Parameters:
         if (untyped := self._untyped) is None or untyped.name in ctx.facts.typed_params:
             return False
         if not ctx.facts.is_call:  # the sender of a webhook or of an item may have a field of this name by chance
-            is_meant = ctx.payload is None and given.keys() == {untyped.name} and not self._means_context(ctx, untyped)
+            is_named = given.keys() == {untyped.name} if ctx.facts.json_params is None else untyped.name in given
+            is_meant = ctx.payload is None and is_named and not self._means_context(ctx, untyped)
             return POSITIONAL not in given and not is_meant
         if given or untyped is self._rest:
             return False

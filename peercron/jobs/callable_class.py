@@ -77,8 +77,8 @@ class CallableClass(type):
         result, as Django's `on_commit` does, it blocks like `enqueue_sync`.
 
         Raises:
-            TypeError: the job has no queue, the function does not take these arguments, or a model would arrive as
-                its base class.
+            TypeError: the job has no queue, the function does not take these arguments, or a model or a dataclass
+                would lose fields.
             ValueError: the arguments are longer than ITEM_VARIABLE_BYTES_MAX as JSON.
             ConfigError: another function has the same name or queue, and would get the call.
         """

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from peercron.client.own_run import within_attempt
 from peercron.clock import SystemClock
+from peercron.core.names import JSON_PARAMS
 from peercron.core.param_digests import HAS_LATER_STEPS
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.formats.api import routes
@@ -68,9 +69,12 @@ class ClusterClient(TakesDefaults):
         body = f'{{"token":{self._token},"data":{data}}}'.encode()
         await self._post_with_retries(routes.SAVE_CHECKPOINT.at(self._run).path, body, self._retry_s)
 
-    async def report_defaults(self, params: Mapping[str, str], other_names: tuple[str, ...]) -> None:
+    async def report_defaults(
+        self, params: Mapping[str, str], other_names: tuple[str, ...], positional: tuple[str, ...] | None = None
+    ) -> None:
         """Store the defaults of the attempt's function. Only a job with later steps waits for a leader."""
-        body = json.dumps({"token": self._token, "params": params, "other_names": other_names}).encode()
+        fields = {"token": self._token, "params": params, "other_names": other_names}
+        body = json.dumps(fields if positional is None else fields | {"positional": positional}).encode()
         retry_s = RETRY_S if HAS_LATER_STEPS in self.variables else 0
         await self._post_with_retries(routes.REPORT_DEFAULTS.at(self._run).path, body, retry_s)
 
@@ -149,7 +153,14 @@ def _exception(status: int, body: bytes, _where: str, _method: str) -> PeercronE
 
 
 def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: ClusterClient) -> RunContext:
-    """Return the `ctx` of an attempt, from its environment variables and the work that the node sent."""
+    """Return the `ctx` of an attempt, from its environment variables and the work that the node sent.
+
+    Raises ValueError if the attempt lacks input. Only a node of release 0.7.0 starts such an attempt.
+    """
+    if "PEERCRON_RESULTS_DROPPED" in environ:
+        raise ValueError(f"the result of an earlier step is missing: {environ['PEERCRON_RESULTS_DROPPED']}")
+    if "PEERCRON_ITEM_ID" in environ and not {"PEERCRON_ITEM", "PEERCRON_ITEM_BASE64"} & environ.keys():
+        raise ValueError("the item is too long for a variable; keep long data elsewhere, and put its name")
     deadline_ms = work["deadline_ms"]
     facts = Facts(
         job=environ["PEERCRON_JOB"],
@@ -170,11 +181,10 @@ def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: Clu
         last_checkpoint=json.loads(work["checkpoint"]) if work["checkpoint"] else None,
         item=_item(environ),
         item_id=int(environ.get("PEERCRON_ITEM_ID", "0")),
-        item_too_long="PEERCRON_ITEM_ID" in environ and not {"PEERCRON_ITEM", "PEERCRON_ITEM_BASE64"} & environ.keys(),
         payload=_payload(work),
         event=environ.get("PEERCRON_EVENT", ""),
-        results=results_for_run(work.get("results", {}), environ),
-        results_missing=environ.get("PEERCRON_RESULTS_MISSING", ""),
+        results=results_for_run(work.get("results", {})),
+        json_params=tuple(json.loads(environ[JSON_PARAMS])) if JSON_PARAMS in environ else None,
         is_call="PEERCRON_CALLEE" in environ,
         headers=json.loads(environ.get("PEERCRON_CALL_HEADERS", "{}")),
     )
@@ -182,7 +192,7 @@ def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: Clu
 
 
 def _item(environ: Mapping[str, str]) -> Any:
-    """Return the queue item's payload, or None if there is no item or it is too long for an environment variable."""
+    """Return the queue item's payload, or None if there is no item."""
     if "PEERCRON_ITEM_BASE64" in environ:
         return base64.b64decode(environ["PEERCRON_ITEM_BASE64"])
     return json.loads(environ["PEERCRON_ITEM"]) if "PEERCRON_ITEM" in environ else None

@@ -12,7 +12,6 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Protocol, TypeVar, Unpack
 
 from peercron.core.limits import CHECKPOINT_BYTES_MAX
-from peercron.jobs.step_results import expect_gaps
 from peercron.system.serialization.json_conversion import JsonValue, StoredValue, from_json, to_json, translated
 
 if TYPE_CHECKING:
@@ -74,22 +73,16 @@ class Facts:
     deadline: datetime | None = None
     #: The last value that an earlier attempt of this run passed to `checkpoint`, or None if none was stored.
     last_checkpoint: JsonValue = None
-    #: Payload of the queue item that this run processes: JSON or bytes. None: there is no item, or its payload is
-    #: longer than 100 KiB. A job can read a longer payload over HTTP, with `item_id`.
+    #: Payload of the queue item that this run processes: JSON or bytes. None: there is no item.
     item: StoredValue = None
     item_id: int = 0
-    #: True: `item` is None because the payload is too long.
-    item_too_long: bool = False
     #: Body of the webhook call that started the run: a JSON value, or bytes if it is not JSON. None if the run has no
     #: webhook body.
     payload: StoredValue = None
     #: Name of the webhook event, such as "push". Empty if the sender gave no name.
     event: str = ""
     #: The results of the earlier steps of the flow, by job: what `run` returned, or the result that the command wrote.
-    #: Reading one that was dropped raises ResultDropped, unless the step checks `results_missing`.
     results: Mapping[str, dict[str, JsonValue]] = field(default_factory=dict)
-    #: Why results of earlier steps are missing, for example because they were too long. Empty: none is missing.
-    results_missing: str = ""
     #: True: `enqueue` has put the item, so it has exactly the arguments of a call.
     is_call: bool = False
     #: The texts that the hooks around `enqueue` have added to the call.
@@ -100,8 +93,10 @@ class Facts:
     typed_params: Mapping[str, JsonValue] = field(default_factory=dict)
     #: The params of the flow that the job's function took when the flow began.
     taken_params: tuple[str, ...] = ()
-    #: With `taken_params`: the parameters that the function had at its last import.
+    #: With `taken_params`: the parameters that the function had at its last import or attempt.
     imported_params: tuple[str, ...] = ()
+    #: In the flow of a call: the names in `params` whose text is JSON. None: no call has begun the flow.
+    json_params: tuple[str, ...] | None = None
 
     def __post_init__(self) -> None:
         if self.slot_local is _NOT_GIVEN:
@@ -125,17 +120,16 @@ class _FactsAsAttributes:
     last_checkpoint: JsonValue
     item: StoredValue
     item_id: int
-    item_too_long: bool
     payload: StoredValue
     event: str
     results: Mapping[str, dict[str, JsonValue]]
-    results_missing: str
     is_call: bool
     headers: Mapping[str, str]
     inherited_params: tuple[str, ...]
     typed_params: Mapping[str, JsonValue]
     taken_params: tuple[str, ...]
     imported_params: tuple[str, ...]
+    json_params: tuple[str, ...] | None
     #: Writes to the output of the attempt.
     log: logging.Logger
 
@@ -148,8 +142,6 @@ class _FactsAsAttributes:
         def __getattr__(self, name: str) -> object:
             if name == "facts" or name not in Facts.__dataclass_fields__:
                 raise AttributeError(f"a run's ctx has no {name!r}")
-            if name == "results_missing":
-                expect_gaps(self.facts.results)
             return getattr(self.facts, name)
 
     def item_as(self, kind: type[T]) -> T:

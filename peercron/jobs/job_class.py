@@ -14,7 +14,6 @@ from peercron.jobs.cancellation_checks import ContextUse, context_use
 from peercron.jobs.context import PlainRunContext, RunContext
 from peercron.jobs.hooks import run_hooks
 from peercron.jobs.signature_defaults import Defaults, report_defaults
-from peercron.jobs.step_results import expect_gaps_if_checked
 from peercron.system.serialization.json_conversion import translated
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
@@ -119,18 +118,14 @@ async def perform(kind: type[Job], context: RunContext, to_thread: Callable[...,
     # creates an object of the class.
     job: Job = getattr(kind, "_instance", kind)()
     parameters = _parameters_of(kind)
-    await report_defaults(context, parameters.defaults if parameters is not None else lambda: Defaults({}, {}))
-    expect_gaps_if_checked(context.facts.results, kind)
+    if parameters is None:
+        await report_defaults(context, lambda: Defaults({}, {}))
+    else:
+        await report_defaults(context, parameters.defaults, parameters.positional_names(context.facts.item))
     returned = await _run_to_end(job, context, to_thread)
     if check_result := getattr(kind, "_check_result", None):
         check_result(returned)
     return returned
-
-
-def note_on_success(kind: type[Job], context: RunContext) -> str:
-    """Return the note that this run gets if it succeeds, or ""."""
-    parameters = _parameters_of(kind) if context.facts.taken_params else None
-    return parameters.note_on_params(context.facts) if parameters is not None else ""
 
 
 def _parameters_of(kind: type[Job]) -> Any:

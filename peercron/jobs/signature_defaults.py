@@ -22,7 +22,7 @@ from pathlib import PurePath
 from typing import Any, Final, NamedTuple
 
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_MAX
-from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, KNOWN_NAMES, digest_of
+from peercron.core.param_digests import ASKS_POSITIONAL, HAS_LATER_STEPS, KNOWN_DEFAULTS, KNOWN_NAMES, digest_of
 from peercron.core.secret_defaults import is_secret_default
 from peercron.errors import PeercronError
 from peercron.jobs.context import RunContext
@@ -50,12 +50,19 @@ class TakesDefaults(ABC):
     variables: Mapping[str, str]
 
     @abstractmethod
-    async def report_defaults(self, params: Mapping[str, str], other_names: tuple[str, ...]) -> None:
+    async def report_defaults(
+        self, params: Mapping[str, str], other_names: tuple[str, ...], positional: tuple[str, ...] | None = None
+    ) -> None:
         """Store the defaults of the attempt's function. Raises PeercronError."""
 
 
-async def report_defaults(context: RunContext, read: Callable[[], Defaults]) -> None:
-    """Report the defaults if the cluster asks for them and has others. If that fails, the function still runs."""
+async def report_defaults(
+    context: RunContext, read: Callable[[], Defaults], positional: tuple[str, ...] | None = None
+) -> None:
+    """Report the defaults if the cluster asks for them and has others. If that fails, the function still runs.
+
+    `positional` is as in `core.model.flows.CallArguments`.
+    """
     reach = context.reach
     if isinstance(reach, TakesDefaults) and KNOWN_NAMES in reach.variables:
         await _report_names(reach, read())
@@ -74,9 +81,10 @@ async def report_defaults(context: RunContext, read: Callable[[], Defaults]) -> 
             "if it is a secret, change it; if a step needs it, give it in params=",
             ", ".join(secrets),
         )
-    if digest_of(tuple(params.items()), other_names) != reach.variables[KNOWN_DEFAULTS]:
+    positional = positional if ASKS_POSITIONAL in reach.variables else None
+    if positional is not None or digest_of(tuple(params.items()), other_names) != reach.variables[KNOWN_DEFAULTS]:
         try:
-            await reach.report_defaults(params, other_names)
+            await reach.report_defaults(params, other_names, positional)
         except (PeercronError, OSError) as error:
             if has_steps:
                 context.log.warning("later steps may not get the function's present defaults: %s", error)

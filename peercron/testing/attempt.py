@@ -14,11 +14,10 @@ from peercron.core.commands.runs import Checkpoint, ReportDefaults
 from peercron.core.model.message_queues import CallProgress
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
-from peercron.core.names import ANY_RESULT, RESULTS_MISSING
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
-from peercron.core.queries.flows.elements import params_with_element, typed_params_json
+from peercron.core.queries.attempts.inputs import inputs_of
+from peercron.core.queries.flows.elements import typed_params_json
 from peercron.core.queries.flows.signature_defaults import imported_names, taken_names, variables_for_report
-from peercron.core.queries.flows.step_results import earlier_results, variables_for_python
 from peercron.core.queries.queues.call_retries import progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import item_facts
@@ -26,15 +25,14 @@ from peercron.core.queries.runs.incoming_payloads import payload_of
 from peercron.core.queries.runs.params import inherited_names
 from peercron.core.queries.slots.local_slots import local_slot
 from peercron.core.reconciler.assignments import AttemptRows
-from peercron.core.run_notes import RESULT_DROPPED
 from peercron.errors import LeaseLost, Refused
 from peercron.execution.job_classes.work import result_of
-from peercron.execution.reasons import timed_out, with_note
+from peercron.execution.reasons import timed_out
 from peercron.jobs import Facts, Job, RunContext, perform
 from peercron.jobs.context import payload_value
 from peercron.jobs.error_scopes import own_error_scope
 from peercron.jobs.interrupts import is_from_signal
-from peercron.jobs.job_class import describe_error, note_on_success
+from peercron.jobs.job_class import describe_error
 from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.signature_defaults import TakesDefaults
 from peercron.jobs.step_results import results_for_run
@@ -49,7 +47,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
     run, attempt, timeout_ms = start.run, start.attempt, start.definition.timeout_ms
     of_slot = state.runs[run.parent] if does_work_of_slot(run, start.definition) else run
     is_shard = bool(run.parent) and start.definition.mode is Mode.PARALLEL
-    results = earlier_results(state, run)
+    params, results, json_params, _ = inputs_of(state, run, start.definition)
     found = json.loads(results.as_json_for_python) if results else {}
     return Facts(
         job=run.job_key,
@@ -59,7 +57,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         attempt=attempt.n,
         token=attempt.token,
         node=node,
-        params=dict(params_with_element(state, run)),
+        params=dict(params),
         inherited_params=inherited_names(state, run, start.definition),
         typed_params=json.loads(typed_params_json(state, run) or "{}"),
         taken_params=taken_names(state, run),
@@ -68,8 +66,8 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         shard_index=run.shard if is_shard else 0,
         shard_count=run.shards if is_shard else 1,
         last_checkpoint=json.loads(of_slot.checkpoint) if of_slot.checkpoint else None,
-        results=results_for_run(found, variables_for_python(state, run, results)),
-        results_missing=results.variables().get(RESULTS_MISSING, "") if results else "",
+        results=results_for_run(found),
+        json_params=json_params,
         **item_facts(state, run),
         **_payload_facts(state, run),
     )
@@ -97,6 +95,7 @@ class AttemptEnd:
     #: See `AttemptFinished.result`.
     result: str = ""
     retry_after_ms: int = 0
+    result_dropped: str = ""
 
 
 class LocalAttempt(TakesDefaults):
@@ -124,7 +123,7 @@ class LocalAttempt(TakesDefaults):
         self._work = {
             "is_call": reports_any_value(cluster.state, run),
             "results": {},
-            "any_result": ANY_RESULT in variables_for_python(cluster.state, run, earlier_results(cluster.state, run)),
+            "any_result": run.job_key in cluster.state.followers,
         }
         self._kind, self._timeout_s = kind, timeout_ms / 1_000
         self._cluster, self._on_checkpoint, self._on_end = cluster, on_checkpoint, on_end
@@ -176,10 +175,7 @@ class LocalAttempt(TakesDefaults):
             self._task.cancel()
 
     def _finish(self, task: asyncio.Task[Any]) -> None:
-        end = self._forced_end or _own_end(task, self._work)
-        if end.outcome is AttemptState.SUCCEEDED and self._context is not None:
-            end = replace(end, reason=with_note(end.reason, note_on_success(self._kind, self._context)))
-        self._on_end(self, end)
+        self._on_end(self, self._forced_end or _own_end(task, self._work))
 
     async def checkpoint(self, data: str) -> None:
         """Store a checkpoint; see `jobs.context.Reach`."""
@@ -190,9 +186,11 @@ class LocalAttempt(TakesDefaults):
         self._on_checkpoint(self)
         await asyncio.sleep(0)  # if the node has crashed in `on_checkpoint`, the job is cancelled here
 
-    async def report_defaults(self, params: Mapping[str, str], other_names: tuple[str, ...]) -> None:
+    async def report_defaults(
+        self, params: Mapping[str, str], other_names: tuple[str, ...], positional: tuple[str, ...] | None = None
+    ) -> None:
         """Store the defaults of the function; see `jobs.signature_defaults`."""
-        self._cluster.do(ReportDefaults(self.run_id, self.facts.token, tuple(params.items()), other_names))
+        self._cluster.do(ReportDefaults(self.run_id, self.facts.token, tuple(params.items()), other_names, positional))
 
     def _wait(self, work: Coroutine[Any, Any, Any]) -> Any:
         assert self._loop is not None, "call `start` first"
@@ -216,6 +214,6 @@ def _own_end(task: asyncio.Task[Any], work: Mapping[str, Any]) -> AttemptEnd:
 
 
 def _success(returned: Any, work: Mapping[str, Any]) -> AttemptEnd:
-    """Return the end of a successful attempt. If its value is dropped, the reason says why."""
+    """Return the end of a successful attempt."""
     result, dropped = result_of(None if isinstance(returned, SystemExit) else returned, work)
-    return AttemptEnd(AttemptState.SUCCEEDED, dropped and RESULT_DROPPED + dropped, result=result)
+    return AttemptEnd(AttemptState.SUCCEEDED, result=result, result_dropped=dropped)

@@ -25,12 +25,14 @@ from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Contend, RunJob
 from peercron.core.commands.size_limits import oversize
 from peercron.core.feature_level import LEVEL
+from peercron.core.limits import NO_RETRY
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.params import Params
 from peercron.core.model.runs import LIVE_RUN_STATES, AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.planner.planner import Planner
+from peercron.core.queries.attempts.inputs import inputs_of
 from peercron.core.queries.flows.packed_flows import places_of_flows
 from peercron.core.queries.runs import lookups as run_queries
 from peercron.core.reasons import words
@@ -46,6 +48,7 @@ from peercron.core.reconciler.attempts import (
     Stop,
     decide,
 )
+from peercron.core.row_copies import replace as replace_row
 from peercron.core.validation.params import only_declared
 from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.errors import Refused as RefusedError
@@ -324,6 +327,10 @@ class LocalCluster:
     def _start(self, name: str, start: AttemptRows) -> None:
         run, token, definition = start.run, start.attempt.token, start.definition
         assert isinstance(definition.task, ClassTask), "a LocalCluster has only job classes"
+        if problem := inputs_of(self.state, run, definition).problem:
+            failed = AttemptFinished(run.id, token, AttemptState.FAILED, self._clock.wall_ms(), retry_after_ms=NO_RETRY)
+            self._apply(replace_row(failed, reason=f"cannot start: {problem}"))
+            return
         attempt = LocalAttempt(
             self._classes[definition.task.target],
             facts_of(self.state, start, name, self.now),
@@ -353,7 +360,7 @@ class LocalCluster:
         finished = AttemptFinished(
             run_id, token, end.outcome, now_ms, code, end.reason, result=end.result, retry_after_ms=end.retry_after_ms
         )
-        self._apply(finished)
+        self._apply(replace_row(finished, result_dropped=end.result_dropped))
         self._wake.set()
 
     def _on_checkpoint(self, attempt: LocalAttempt) -> None:

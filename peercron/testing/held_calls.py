@@ -32,7 +32,6 @@ from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.row_copies import replace as replace_row
-from peercron.core.run_notes import RESULT_DROPPED
 from peercron.errors import Refused
 from peercron.execution.job_classes.work import value_json
 from peercron.formats.jobspec.declared_pools import split_pool
@@ -156,7 +155,7 @@ class HeldCalls:
         report = AttemptFinished(attempt.run_id, attempt.facts.token, AttemptState.SUCCEEDED, self._now_ms, code)
         if error is None:
             value, dropped = value_json(ending.value)
-            report = replace(report, reason=dropped and RESULT_DROPPED + dropped, result=value)
+            report = replace(report, result=value, result_dropped=dropped)
         else:
             report = replace(
                 report,

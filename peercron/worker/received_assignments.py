@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from peercron.clock import Clock
+from peercron.core.feature_level import SERVED_LEVEL
 from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.assignments import Assignment, Assignments, AttemptTerms
 from peercron.core.reconciler.attempt_specs import AttemptSpec
@@ -57,6 +58,11 @@ class ReceivedAssignments:
     @property
     def now_ms(self) -> int:
         return self._clock.wall_ms()
+
+    @property
+    def level(self) -> int:
+        """The lowest level that a voter serves: a worker does not know that of its cluster."""
+        return SERVED_LEVEL
 
     def assignments(self, session: int) -> Assignments:
         if self.newest is None:

@@ -10,7 +10,6 @@ import shutil
 import subprocess
 import sys
 import threading
-from dataclasses import replace
 
 import pytest
 
@@ -526,29 +525,17 @@ async def test_variables_that_a_job_cannot_get_in_the_application_give_a_note(ho
     assert (await host.result(host.call("notes"))).reason == ""
 
 
-async def test_the_note_on_missing_results_outlasts_a_restart_of_the_node(host, monkeypatch):
-    process, spec = await host.attach(), host.spec
-    missing = {"PEERCRON_RESULTS_MISSING": "too long"}
-    monkeypatch.setattr(
-        host, "spec", lambda *task, **given: replace(made := spec(*task, **given), env=made.env | missing)
-    )
-    key = host.call("blocks")
-    await host.wrote(key, "waits")
-    await host.restart()
-    await process.connect(host.processes)
-    jobs.RELEASE.set()
-    assert (await host.result(key)).reason == "results missing: too long"
-
-
 async def test_a_result_over_its_limit_and_an_output_that_cannot_be_written_are_named(host):
     await host.attach()
     dropped = await host.result(host.call("returns_too_much", results="{}"))
     (host.data_dir / "output").rename(host.data_dir / "away")
     lost = await host.result(host.call("notes"))
-    assert [(each.outcome, each.reason.partition(":")[0]) for each in (dropped, lost)] == [
-        (AttemptState.SUCCEEDED, "result dropped"),
-        (AttemptState.SUCCEEDED, "output lost"),
-    ]
+    assert (dropped.outcome, dropped.reason, "longer than" in dropped.result_dropped) == (
+        AttemptState.SUCCEEDED,
+        "",
+        True,
+    )
+    assert (lost.outcome, lost.reason.partition(":")[0]) == (AttemptState.SUCCEEDED, "output lost")
 
 
 async def test_an_attempt_whose_secret_is_missing_fails_without_a_start(host):

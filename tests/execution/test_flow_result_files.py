@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from peercron.core.limits import RESULT_BYTES_MAX
+from peercron.core.limits import NO_RETRY, RESULT_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
 from peercron.execution.flow_result_files import (
@@ -61,11 +61,10 @@ async def test_a_command_that_leaves_nothing_has_no_result(node: Harness) -> Non
         ("rm $PEERCRON_RESULT; ln -s /etc/passwd $PEERCRON_RESULT", "symbolic links"),
     ],
 )
-async def test_a_bad_result_is_dropped_and_the_run_says_why(node: Harness, shell: str, problem: str) -> None:
+async def test_a_bad_result_is_dropped_and_the_report_says_why(node: Harness, shell: str, problem: str) -> None:
     ended = await node.run(shell, results="{}")
     assert (ended.outcome, ended.result) == (AttemptState.SUCCEEDED, "")
-    assert problem in ended.reason
-    assert ended.reason.startswith("result dropped: ") or not problem
+    assert (ended.reason, problem in ended.result_dropped) == ("", True)
 
 
 @pytest.mark.processes
@@ -222,7 +221,7 @@ def test_only_commands_of_a_flow_get_files(fields: dict[str, object]) -> None:
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize(("code", "before"), [(0, ""), (3, "exit code 3; ")])
-async def test_the_reason_of_a_step_tells_about_missing_results(node: Harness, code: int, before: str) -> None:
-    ended = await node.run(f"exit {code}", results="{}", env={"PEERCRON_RESULTS_MISSING": "it was too long"})
-    assert ended.reason == f"{before}results missing: it was too long"
+async def test_an_attempt_that_lacks_input_fails_without_a_start_and_a_retry(node: Harness) -> None:
+    ended = await node.run("echo ran", problem="it was too long")
+    assert (ended.outcome, ended.reason) == (AttemptState.FAILED, "cannot start: it was too long")
+    assert (ended.started_ms, ended.output_tail, ended.retry_after_ms) == (None, "", NO_RETRY)

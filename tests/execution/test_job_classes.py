@@ -472,7 +472,7 @@ async def test_the_return_value_of_a_job_class_is_its_result_for_later_steps(nod
     assert (await node.run_class("CountRows")).result == "", "this run is no step of a flow"
     bad = await node.run_class("ReturnsAnObject", results="{}")
     assert (bad.outcome, bad.result) == (AttemptState.SUCCEEDED, "")
-    assert bad.reason == "result dropped: object has no form in JSON: use text, numbers, lists, dicts or dataclasses"
+    assert bad.result_dropped == "object has no form in JSON: use text, numbers, lists, dicts or dataclasses"
 
 
 async def test_new_code_is_run_after_a_reload_while_a_running_attempt_keeps_the_old_code(

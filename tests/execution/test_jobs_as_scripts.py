@@ -338,7 +338,7 @@ async def test_a_result_that_is_too_long_for_the_shepherd_is_named(fresh):
             return "x" * (5 << 20)
     """)
     result = await fresh.call(is_call=True)
-    assert (result.outcome, "result dropped" in result.reason) == ("succeeded", True)
+    assert (result.outcome, "longer than" in result.result_dropped) == ("succeeded", True)
 
 
 async def test_an_error_that_is_too_long_for_the_shepherd_fails_the_run_and_ends_its_process(node):

@@ -87,7 +87,7 @@ def attempt(forced_end: ForcedEnd | None = None, **order: object) -> Attempt:
         ({"left_behind": "1 ended"}, ForcedEnd(9.0, CANCELLED, "stop"), "cancelled", "stop", 0),
         ({"output_lost": "full"}, None, "succeeded", "output lost: full", 0),
         ({"output_lost": "full", "status": 256}, None, "failed", "exit code 1; output lost: full", 1),
-        ({"result_dropped": "no JSON"}, None, "succeeded", "result dropped: no JSON", 0),
+        ({"result_dropped": "no JSON"}, None, "succeeded", "", 0),
         ({"result_dropped": "no JSON", "status": 256}, None, "failed", "exit code 1", 1),
     ],
 )

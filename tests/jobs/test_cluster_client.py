@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
+from peercron import RunContext
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from tests.local_server import serving
 
@@ -20,16 +23,17 @@ ENVIRON = {
 }
 
 
-def test_a_run_knows_whether_its_item_is_too_long() -> None:
-    work = {"deadline_ms": 0, "params": [], "checkpoint": ""}
-    for variables, item, too_long in (
-        ({}, None, False),
-        ({"PEERCRON_ITEM_ID": "3", "PEERCRON_ITEM": "null"}, None, False),
-        ({"PEERCRON_ITEM_ID": "3", "PEERCRON_ITEM_BASE64": "eA=="}, b"x", False),
-        ({"PEERCRON_ITEM_ID": "3"}, None, True),
-    ):
-        facts = context_from(ENVIRON | variables, work, ClusterClient(ENVIRON, "")).facts
-        assert (facts.item, facts.item_too_long) == (item, too_long)
+def test_a_run_has_its_item_and_does_not_start_without_input_that_an_older_node_has_left_out() -> None:
+    def context(**variables: str) -> RunContext:
+        work = {"deadline_ms": 0, "params": [], "checkpoint": ""}
+        return context_from(ENVIRON | variables, work, ClusterClient(ENVIRON, ""))
+
+    assert context().item is context(PEERCRON_ITEM_ID="3", PEERCRON_ITEM="null").item is None
+    assert context(PEERCRON_ITEM_ID="3", PEERCRON_ITEM_BASE64="eA==").item == b"x"
+    with pytest.raises(ValueError, match="the item is too long"):
+        context(PEERCRON_ITEM_ID="3")
+    with pytest.raises(ValueError, match="the result of an earlier step is missing"):
+        context(PEERCRON_RESULTS_DROPPED='{"objects": {"a": "too long"}}')
 
 
 async def test_a_checkpoint_is_sent_again_if_the_connection_ends_within_the_response() -> None:

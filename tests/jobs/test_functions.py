@@ -128,11 +128,6 @@ async def test_the_item_of_a_queue_has_the_arguments() -> None:
     assert class_loader.job_table(send_mail)["queue"] == "send-mail"
 
 
-async def test_a_function_does_not_run_without_the_arguments_of_a_long_item() -> None:
-    with pytest.raises(TypeError, match="greet: item 7 is longer than 102400 bytes"):
-        await result_of(greet, item_id=7, item_too_long=True)
-
-
 async def test_a_job_can_be_called_like_its_function() -> None:
     assert (await report(date(2026, 12, 24), 2))["copies"] == 2
     assert greet() == {"text": "hello world"}

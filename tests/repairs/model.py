@@ -361,7 +361,7 @@ class Model(Judge):
         )
         ends = {each.job.uid: each.outcome for each in self.ended if each.slot == run.slot and each.has_begun}
         before = [uid for uid in run.job.after if ends.get(uid) == "succeeded"]  # only a success leaves a result
-        if before and "PEERCRON_RESULTS_MISSING" not in spec.env:
+        if before and not spec.problem:
             self.check(len(results) >= len(before), "a step keeps the params and results of its flow", run)
         self.seen["a step gets results"] += bool(results)
 

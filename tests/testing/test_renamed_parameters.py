@@ -5,7 +5,6 @@ import pytest
 from peercron import job
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.runs import RetryFlow, RunJob
-from peercron.core.run_notes import notes_in
 from peercron.testing import LocalCluster
 from tests.testing.test_steps_like_calls import each, function_of
 
@@ -140,14 +139,13 @@ def deploy_without_import(shop, signature):
     ("signature", "params", "expected"),
     [("dry=False", {}, [False]), ("client=None, dry=False", {"client": "8"}, ["8", False])],
 )
-def test_new_flows_run_with_a_note_if_a_parameter_is_removed_without_a_reload(signature, params, expected):
+def test_new_flows_run_if_a_parameter_is_removed_without_a_reload(signature, params, expected):
     with Shop("customer=None, dry=False") as shop:
         deploy_without_import(shop, signature)
         shop.begin(customer="7", **params)
         step = shop.step()
         assert (step.state, shop.seen) == ("succeeded", [expected])
-        assert "param customer" in notes_in(step.reason)
-        assert "peercron reload" in step.reason
+        assert step.reason == ""
 
 
 def test_a_step_whose_parameter_is_renamed_without_a_reload_fails():
@@ -169,26 +167,29 @@ class ShopOfFile(Shop):
         return self.state.jobs[self.state.job_uids["default/clean"]]
 
     def order(self, deployed=None):
-        """Return the notes of the step in a new flow. `deployed`: the signature that comes while the flow waits."""
+        """Return the reason of the step in a new flow. `deployed`: the signature that comes while the flow waits."""
         self.begin(customer="7")
         if deployed is not None:
             deploy_without_import(self, deployed)
-        step = self.step()
-        assert step.state == "succeeded"
-        return notes_in(step.reason)
+        return self.step().reason
 
 
 @pytest.mark.parametrize("before", ["customer=None", "customer='all'", "customer"])
-def test_a_step_of_a_file_gets_a_note_if_its_parameter_goes_while_the_flow_waits(before):
+def test_a_step_of_a_file_fails_if_its_parameter_is_renamed_while_the_flow_waits(before):
     with ShopOfFile(before) as shop:
-        assert "clean(client=None) has not got the flow's param customer" in shop.order("client=None")
+        assert MISFIT in shop.order("client=None")
         assert (shop.order(), shop.clean().signature_defaults) == ("", ())
 
 
 @pytest.mark.parametrize(
     ("before", "after"),
-    [("dry=False", "client=None"), ("customer=None", "**more"), ("customer=None", "customer, client=None")],
+    [
+        ("dry=False", "client=None"),
+        ("customer=None, dry=False", "dry=False"),
+        ("customer=None", "**more"),
+        ("customer=None", "customer, client=None"),
+    ],
 )
-def test_a_step_of_a_file_gets_no_note_if_it_has_lost_no_param(before, after):
+def test_a_step_of_a_file_succeeds_if_no_parameter_is_renamed(before, after):
     with ShopOfFile(before) as shop:
         assert shop.order(after) == ""

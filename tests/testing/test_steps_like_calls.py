@@ -1,6 +1,5 @@
 """A step and a part bind their arguments, and leave their results, as a call does."""
 
-import json
 import time
 from dataclasses import dataclass
 from datetime import date
@@ -9,9 +8,8 @@ from uuid import UUID
 
 import pytest
 
-from peercron import Job, job
+from peercron import job
 from peercron.core.commands.runs import RetryFlow
-from peercron.errors import ResultDropped
 from peercron.testing import LocalCluster
 
 
@@ -116,138 +114,47 @@ def last_step(read, returned, *, parts=0):
         return cluster.flow("split").steps["bill"]
 
 
-READS = {
-    "item": lambda ctx: ctx.results["ship"],
-    "get": lambda ctx: ctx.results.get("ship", {}),
-    "in": lambda ctx: "ship" in ctx.results,
-    "values": lambda ctx: list(ctx.results.values()),
-    "items": lambda ctx: list(ctx.results.items()),
-    "names": lambda ctx: list(ctx.results),
-    "copy": lambda ctx: {**ctx.results},
-    "json": lambda ctx: json.dumps(ctx.results),
-    "truth": lambda ctx: bool(ctx.results),
-}
-
-
-def test_the_results_of_300_parts_are_not_read_as_none():
-    step = last_step(READS["get"], lambda x: "x" * 1_000, parts=300)
-    assert (step.state, step.reason[:46]) == ("failed", "ResultDropped: the result of ship was dropped:")
-
-
-@pytest.mark.parametrize("read", READS)
-def test_reading_a_dropped_result_raises(read):
-    step = last_step(READS[read], lambda: {"text": "x" * 20_000})
-    assert step.reason.startswith("ResultDropped: the result of ship was dropped: as JSON, it is longer than")
-
-
-@pytest.mark.parametrize("read", [list, reversed, json.dumps, lambda parts: parts[1], lambda parts: parts[1:]])
-def test_reading_the_dropped_result_of_a_part_raises(read):
-    step = last_step(lambda ctx: read(ctx.results["ship"]["parts"]), lambda x: "x" * 20_000 * x, parts=2)
-    assert step.reason.startswith("ResultDropped: the result of ship lacks that of 1 part")
-
-
-def test_the_other_parts_can_be_read():
-    def bill(ctx):
-        parts = ctx.results["ship"]["parts"]
-        return {"got": [len(parts), parts[0], *parts[:1]]}
-
-    assert last_step(bill, lambda x: "x" * 20_000 * x, parts=2).result == {"got": [2, "", ""]}
-
-
-def checks_first(ctx):
-    return {"got": [bool(ctx.results_missing), ctx.results.get("ship"), "ship" in ctx.results, list(ctx.results)]}
-
-
-def checks_afterwards(ctx):
-    got = [ctx.results.get("ship"), "ship" in ctx.results, list(ctx.results)]
-    return {"got": [bool(ctx.results_missing), *got]}
-
-
-def catches(ctx):
-    with pytest.raises(KeyError):
-        ctx.results["ship"]
-    with pytest.raises(ResultDropped):
-        ctx.results["ship"]
-    return {"got": "caught"}
-
-
 @pytest.mark.parametrize(
-    ("read", "got"),
+    ("returned", "parts"),
     [
-        (checks_first, [True, None, False, ["split"]]),
-        (checks_afterwards, [True, None, False, ["split"]]),
-        (lambda ctx: dict(checks_afterwards(ctx)), [True, None, False, ["split"]]),
-        (lambda ctx, check=checks_first: check(ctx), [True, None, False, ["split"]]),
-        (catches, "caught"),
-        (lambda ctx: {"got": [ctx.results["split"], ctx.results.get("other")]}, [{"xs": []}, None]),
+        (lambda x: "x" * 1_000, 300),
+        (lambda x: "x" * 20_000 * x, 2),
+        (lambda: {"text": "x" * 20_000}, 0),
+        (lambda: time, 0),
     ],
 )
-def test_a_step_that_expects_a_dropped_result_or_never_reads_it_goes_on(read, got):
-    assert last_step(read, lambda: {"text": "x" * 20_000}).result == {"got": got}
+def test_no_step_runs_without_a_result_that_cannot_reach_it(returned, parts):
+    step = last_step(lambda: None, returned, parts=parts)
+    assert (step.state, step.reason) == ("skipped", "ship failed (require = all_succeeded)")
 
 
-def test_a_job_class_may_check_in_another_method():
-    class Bill(Job):
-        after = ("ship",)
-
-        def run(self, ctx):
-            return {"got": ctx.results.get("ship") or self.why(ctx)[:10]}
-
-        def why(self, ctx):
-            return ctx.results_missing
-
-    with LocalCluster(job(name="ship")(lambda: {"at": time}), Bill) as cluster:
-        assert cluster.flow("ship").steps["bill"].result == {"got": "the result"}
-
-
-@pytest.mark.parametrize("returned", [lambda: 5, lambda: time])
+@pytest.mark.parametrize("returned", [lambda: 5, lambda: [1]])
 def test_a_step_that_goes_through_all_results_gets_only_dicts_as_before(returned):
     step = last_step(lambda ctx: {"got": [each.get("xs") for each in ctx.results.values()]}, returned)
     assert (step.state, step.result) == ("succeeded", {"got": [[]]})
 
 
 def test_a_value_that_is_left_out_of_all_results_is_named(caplog):
-    last_step(READS["values"], lambda: 5)
+    last_step(lambda ctx: list(ctx.results.values()), lambda: 5)
     assert 'read it as ctx.results["ship"]' in caplog.text
 
 
-def test_a_dropped_value_that_is_no_dict_fails_only_the_step_that_asks_for_it():
-    assert last_step(lambda ctx: {"why": ctx.results_missing}, lambda: time).result == {"why": ""}
-    step = last_step(lambda ctx: ctx.results.get("ship"), lambda: time)
-    assert step.reason.startswith("ResultDropped: the result of ship was dropped")
-
-
-@pytest.mark.parametrize("returned", [lambda: True, lambda: [1], lambda: time])
+@pytest.mark.parametrize("returned", [lambda: True, lambda: [1]])
 def test_a_step_whose_default_is_a_dict_gets_only_dicts_as_before(returned, caplog):
     step = last_step(lambda ctx: {"got": ctx.results.get("ship", {}).get("rows", 0)}, returned)
     assert (step.state, step.result) == ("succeeded", {"got": 0})
     assert "ship has returned no dict" in caplog.text
 
 
-def test_a_copy_does_not_hide_that_the_only_result_was_dropped():
-    later = job(name="later", after="first")(lambda ctx: ctx.results.copy().get("first"))
-    with LocalCluster(job(name="first")(lambda: {"at": time}), later) as cluster:
-        assert cluster.flow("first").steps["later"].reason.startswith("ResultDropped")
-
-
 def test_a_step_that_returns_none_leaves_no_result():
     assert last_step(lambda ctx: {"got": ctx.results.get("ship", "none")}, lambda: None).result == {"got": "none"}
 
 
-def test_a_step_that_is_run_by_hand_has_lost_no_result():
+def test_a_step_that_is_run_by_hand_does_not_start_without_its_results():
     later = job(name="later", after="split")(lambda ctx: ctx.results.get("split"))
     with LocalCluster(split_into([]), later) as cluster:
         cluster.flow("split")
-        assert cluster.run("later").state == "succeeded"
-
-
-def test_a_join_cannot_read_a_result_that_was_dropped_in_a_flow_before_it():
-    first = job(name="first", every="1h")(lambda: {"at": time})
-    jobs = [job(name="second", after="first")(lambda: None), job(name="other", every="1h")(lambda: None)]
-    join = job(name="join", after=["second", "other"])(lambda ctx: ctx.results.get("first"))
-    with LocalCluster(first, *jobs, join) as cluster:
-        cluster.advance("61m")
-        assert cluster.runs("join")[-1].reason.startswith("ResultDropped: the result of first was dropped")
+        assert cluster.run("later").reason.endswith("enter: peercron flow retry split --from later")
 
 
 def test_an_element_that_looks_like_the_default_stays_text():

@@ -43,6 +43,10 @@ TESTS: Final = {
         "core/apply/jobs/test_deleted_jobs.py::test_any_task_brings_a_job_back_through_a_file_or_at_level_6",
         "core/queries/flows/test_step_results.py::test_a_step_by_hand_misses_only_an_object_from_level_7_on",
     ),
+    7: (
+        "core/queries/attempts/test_inputs.py::test_the_arguments_of_a_call_are_the_params_of_its_flow_from_level_8_on",
+        "core/queries/flows/test_step_results.py::test_at_level_7_the_step_after_a_dropped_result_fails",
+    ),
 }
 
 

@@ -202,6 +202,8 @@ class AttemptFinished(Command):
     retry_after_ms: int = since(6, default=0)
     #: True: the attempt has filled the disk of its node; see `PinRun`.
     has_filled_disk: bool = since(7, default=False)
+    #: Why a successful attempt cannot report its result. Empty: it can, or it has none.
+    result_dropped: str = since(8, default="")
 
 
 @command("pin_run", since=7)
@@ -212,7 +214,12 @@ class PinRun(Command):
     token: int
 
 
-@command("report_defaults", since=6, is_data=True, bounds=PARAMS | {"other_names": PARAMS["params"]})
+@command(
+    "report_defaults",
+    since=6,
+    is_data=True,
+    bounds=PARAMS | {"other_names": PARAMS["params"], "positional": PARAMS["params"]},
+)
 class ReportDefaults(Command):
     """Report the defaults in the signature of the function that a live attempt is about to call."""
 
@@ -221,6 +228,8 @@ class ReportDefaults(Command):
     params: tuple[tuple[str, str], ...]
     #: The parameters that pass on no default.
     other_names: tuple[str, ...] = ()
+    #: As in `model.flows.CallArguments`.
+    positional: tuple[str, ...] | None = since(8, default=None)
 
 
 @command("checkpoint", since=2, is_data=True, bounds={"data": Bound(CHECKPOINT_BYTES_MAX, "bytes")})

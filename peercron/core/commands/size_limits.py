@@ -47,6 +47,8 @@ def oversize(command: Command) -> Oversize | None:
 
 
 def _size(value: Any, unit: str) -> int:
+    if value is None:
+        return 0
     if isinstance(value, tuple):
         return sum(_size(each, unit) for each in value)
     if isinstance(value, str) and unit == "bytes":

@@ -21,6 +21,16 @@ ALONE: Final = "-"
 
 
 @as_struct
+class CallArguments:
+    """The arguments of the call that has begun a flow; see `queries.flows.call_arguments`."""
+
+    #: The payload of the call's item. Empty: the call has not ended, or its item is no JSON.
+    item: str = ""
+    #: The function's parameters for the arguments that the item has by position. None: they are not known.
+    positional: tuple[str, ...] | None = None
+
+
+@as_struct
 class Flow:
     """A flow. `id` is the id of its first run."""
 
@@ -48,6 +58,8 @@ class Flow:
     defaults: Params = since(6, default=())
     #: Pairs of (job uid, names separated by spaces): the `params` that the job's function accepted when the flow began.
     takers: tuple[tuple[str, str], ...] = since(7, default=())
+    #: None: no call has begun the flow.
+    arguments: CallArguments | None = since(8, default=None)
 
 
 @as_struct

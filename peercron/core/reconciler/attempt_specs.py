@@ -75,6 +75,8 @@ class AttemptSpec:
     has_rate: bool = since(6, default=False)
     #: None: the task names no stored secret.
     secrets: SecretValues | None = since(6, default=None)
+    #: Why the attempt must fail without a start: it would lack some of its input. Empty: it has all.
+    problem: str = since(8, default="")
 
     @property
     def outlives_session(self) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 from datetime import UTC, datetime
 
 from peercron.core.cluster_state import ClusterState
@@ -12,11 +13,12 @@ from peercron.core.model.params import variable
 from peercron.core.model.policies import Keep, Mode, OnDisconnect
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
-from peercron.core.names import ONE_RUN
+from peercron.core.names import ANY_RESULT, JSON_PARAMS, ONE_RUN
 from peercron.core.placement.shard_actions import does_work_of_slot
-from peercron.core.queries.flows.elements import params_with_element, typed_params_json
+from peercron.core.queries.attempts.inputs import has_variable, inputs_of
+from peercron.core.queries.flows.elements import typed_params_json
 from peercron.core.queries.flows.signature_defaults import imported_names, taken_names, variables_for_report
-from peercron.core.queries.flows.step_results import EarlierResults, earlier_results, variables_for_python
+from peercron.core.queries.flows.step_results import EarlierResults
 from peercron.core.queries.queues.call_retries import call_of_run, progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import with_item
@@ -34,11 +36,11 @@ def build_spec(
     run, attempt, definition = rows
     for_slot = does_work_of_slot(run, definition)
     task, item = with_item(state, run, definition.task)
-    payload, results = payload_of(state, run), earlier_results(state, run)
+    payload, (params, results, json_params, problem) = payload_of(state, run), inputs_of(state, run, definition)
     slot = datetime.fromtimestamp(run.slot_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     trace = hashlib.blake2b(run.id.encode(), digest_size=16).hexdigest()
     span = hashlib.blake2b(f"{run.id} {attempt.token}".encode(), digest_size=8).hexdigest()
-    progress, params = progress_of(state, run), params_with_element(state, run)
+    progress = progress_of(state, run)
     number = attempt.n + (progress.attempts if progress else 0)
     env = {
         "PEERCRON_JOB": run.job_key,
@@ -51,20 +53,19 @@ def build_spec(
         "PEERCRON_URL": url,
         "PEERCRON_TOKEN": credential,
         "TRACEPARENT": f"00-{trace}-{span}-01",
-        **{variable(name): value for name, value in params},
+        **{variable(name): value for name, value in params if has_variable(name) and "\0" not in value},
         **item,
         **({"PEERCRON_FIRST_RUN_ID": progress.first_run_id} if progress else {}),
         **(event_variables(payload) if payload else {}),
         **shard_env(run, definition),
         **variables_for_report(state, run, definition),
-        **(variables_for_python(state, run, results) if isinstance(task, ClassTask) else {}),
         **(results.variables() if results and isinstance(task, CommandTask | ClassTask) else {}),
     }
     if isinstance(task, HttpTask) and not task.shares_token:
         # Remove the token on the member, because a worker of an older release would send it.
         del env["PEERCRON_TOKEN"]
     if isinstance(task, ClassTask):
-        env |= _variables_for_arguments(state, run, definition)
+        env |= _variables_for_arguments(state, run, definition, json_params)
     if (call := call_of_run(state, run)) is not None and call[0].has_one_run:
         env[ONE_RUN] = "1"
     return AttemptSpec(
@@ -89,11 +90,16 @@ def build_spec(
         is_call=isinstance(task, ClassTask) and reports_any_value(state, run),
         output_bytes_max=_output_bytes_max(definition.keep),
         has_rate=definition.pool in state.pool_rates,
+        problem=problem,
     )
 
 
-def _variables_for_arguments(state: ClusterState, run: Run, definition: Definition) -> dict[str, str]:
+def _variables_for_arguments(
+    state: ClusterState, run: Run, definition: Definition, json_params: tuple[str, ...] | None
+) -> dict[str, str]:
     variables = {
+        ANY_RESULT: "1" if run.job_key in state.followers else "",
+        JSON_PARAMS: "" if json_params is None else json.dumps(json_params),
         "PEERCRON_INHERITED_PARAMS": " ".join(inherited_names(state, run, definition)),
         "PEERCRON_TYPED_PARAMS": typed_params_json(state, run),
         "PEERCRON_TAKEN_PARAMS": " ".join(taken_names(state, run)),

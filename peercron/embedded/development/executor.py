@@ -18,7 +18,7 @@ from peercron.execution.attached.failures import FailureReports
 from peercron.execution.attached.messages import Message
 from peercron.execution.attached.part_limits import with_part_limits
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
-from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
+from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule, without_input
 from peercron.execution.outputs.pruner import OutputPruner
 from peercron.execution.process_attempts import file_stem
 from peercron.execution.task_notes import with_task_notes
@@ -151,7 +151,9 @@ class InProcessExecutor:
             self.on_ready(*key)
 
     def _start(self, spec: AttemptSpec) -> None:
-        if isinstance(spec.task, ClassTask):
+        if spec.problem:
+            self._handle_end(without_input(spec, self._clock.wall_ms()), is_logged=False)
+        elif isinstance(spec.task, ClassTask):
             self._attempts.launch(spec, insists=True)
         else:
             self._end_unstarted(spec, AttemptState.FAILED, ONLY_PYTHON)

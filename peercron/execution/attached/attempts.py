@@ -20,8 +20,8 @@ from peercron.core.limits import NODE_UNSTARTED_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
-from peercron.core.names import ONE_RUN, RESULTS_MISSING
-from peercron.core.run_notes import RESULTS_LACKING
+from peercron.core.names import ONE_RUN
+from peercron.core.run_notes import noted
 from peercron.execution import lease, reasons
 from peercron.execution.attached import messages, records
 from peercron.execution.attached.messages import Ended, Message
@@ -380,6 +380,7 @@ class AttachedAttempts:
                 output=f"{self._outputs}/{attempt.key}.log",
                 renews=self._stop_at < math.inf,
                 reads_mark=reads_mark,
+                reads_dropped=True,
             )
         )
 
@@ -428,6 +429,7 @@ class AttachedAttempts:
             deadline_passed=forced.deadline_passed,
             never_started=end.never_started and forced.outcome is AttemptState.LOST,
             result=end.result if forced.outcome is AttemptState.SUCCEEDED else end.raised,
+            result_dropped=end.result_dropped if forced.outcome is AttemptState.SUCCEEDED else "",
             has_filled_disk=usage is not None and usage.has_filled_disk(),
         )
         is_stopped = self._processes.is_closed or (attempt.process is not None and attempt.process.is_leaving)
@@ -468,8 +470,7 @@ class AttachedAttempts:
 
 def _notes_on(spec: AttemptSpec, task: ClassTask) -> str:
     """Return what the attempt lacks. The code refuses such keys, but an edit in the cluster can add them."""
-    missing = spec.env.get(RESULTS_MISSING, "")
-    return reasons.with_note(missing and RESULTS_LACKING + missing, KEYS_IGNORED * has_own_process_keys(spec, task))
+    return noted(KEYS_IGNORED * has_own_process_keys(spec, task))
 
 
 def _send_cancel(attempt: _Attempt) -> None:

@@ -88,6 +88,8 @@ class Ended(Message, kind="ended"):
     #: The JSON of the result, and of the exception of a call. Empty: there is none.
     result: str = ""
     raised: str = ""
+    #: Why a successful attempt has no `result`, although it has returned a value.
+    result_dropped: str = ""
 
 
 @dataclass(frozen=True)
@@ -168,6 +170,8 @@ class Run(Message, kind="run"):
     renews: bool = False
     #: True: a mark in the record may replace `Begun`, so that a short run sends one message.
     reads_mark: bool = False
+    #: False: the node is of release 0.7.0, and reads `Ended.result_dropped` only in the reason.
+    reads_dropped: bool = False
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,6 @@ import socket
 from typing import Any, NamedTuple
 
 from peercron.clock import SystemClock
-from peercron.core.names import RESULTS_MISSING
 from peercron.core.run_notes import NO_NAME
 from peercron.execution import reasons
 from peercron.execution.constants import CONTAINER_END_S_MAX, REASON_CHARS_MAX
@@ -138,10 +137,6 @@ def result_of(attempt: Attempt, report: dict[str, Any]) -> Ended:
         reason = "; ".join(filter(None, (reason, report["left_behind"])))
     if report["output_lost"]:
         reason = "; ".join(filter(None, (reason, f"output lost: {report['output_lost']}")))
-    if missing := attempt.launch["variables"].get(RESULTS_MISSING):
-        reason = "; ".join(filter(None, (reason, f"results missing: {missing[: REASON_CHARS_MAX // 2]}")))
-    if report["result_dropped"] and outcome == SUCCEEDED:
-        reason = "; ".join(filter(None, (reason, f"result dropped: {report['result_dropped']}")))
     if folder := report.get("kept_folder"):
         reason = reasons.with_warning(reason, reasons.kept_files(folder))
     if report.get("is_script_unnamed") and not (report["failure"] or report["never_started"]):
@@ -159,6 +154,8 @@ def result_of(attempt: Attempt, report: dict[str, Any]) -> Ended:
     result["deadline_passed"] = forced is not None and forced.deadline_passed
     result["never_started"] = report["never_started"] and outcome == LOST
     result["result"] = report["result"] if outcome == SUCCEEDED else report.get("raised", "")
+    if report["result_dropped"] and outcome == SUCCEEDED:
+        result["result_dropped"] = report["result_dropped"]
     result["cpu_ms"], result["peak_bytes"] = report["cpu_ms"], report["peak_bytes"]
     return {**result, "exit_code": exit_code, "output_tail": report["output_tail"]}
 

@@ -143,6 +143,8 @@ class Ended(TypedDict):
     never_started: NotRequired[bool]
     #: The result for later steps of the flow, as a JSON object. Empty: none.
     result: NotRequired[str]
+    #: Why a successful attempt has no `result`, although it has left one.
+    result_dropped: NotRequired[str]
     #: Total CPU time of the attempt's processes, and the highest peak memory of any one of them. 0: unknown.
     cpu_ms: NotRequired[int]
     peak_bytes: NotRequired[int]

@@ -7,8 +7,8 @@ from base64 import b64encode
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from peercron.core.dropped_results import NO_DICT
 from peercron.core.names import ANY_RESULT
-from peercron.core.run_notes import NO_DICT
 from peercron.execution.flow_result_files import TOO_DEEP, encode_result
 from peercron.system.serialization.json_conversion import to_json
 

@@ -28,6 +28,10 @@ class AssignmentSource(Protocol):
     def now_ms(self) -> int:
         """The time for reports about attempts that have no process."""
 
+    @property
+    def level(self) -> int:
+        """The feature level that reports may use."""
+
     def assignments(self, session: int) -> Assignments: ...
 
     def is_open(self, session: int) -> bool: ...

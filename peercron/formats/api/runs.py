@@ -307,11 +307,13 @@ class DefaultsBody(JsonObject):
 
     token: fencing token of the attempt
     other_names: the parameters that pass on no default
+    positional: the parameters for the arguments that the call has by position
     """
 
     token: int
     params: dict[str, str]
     other_names: tuple[str, ...] = ()
+    positional: tuple[str, ...] | None = None
 
 
 @final

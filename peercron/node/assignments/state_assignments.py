@@ -57,6 +57,10 @@ class StateAssignments:
     def now_ms(self) -> int:
         return self._machine.state.now_ms
 
+    @property
+    def level(self) -> int:
+        return self._machine.state.level
+
     def assignments(self, session: int) -> Assignments:
         return assignments(self._machine.state, self._member_id, session)
 

@@ -188,8 +188,8 @@ def _nodes(step: StepView) -> str:
 def _result(step: StepView) -> str:
     """Return the result of a step, which later steps receive, and the reason for its state with its error line.
 
-    >>> _result({"result": {"rows": 5}, "reason": "results missing: …"})
-    'rows=5; results missing: …'
+    >>> _result({"result": {"rows": 5}, "reason": "exit code 1"})
+    'rows=5; exit code 1'
     """
     from peercron.system.text.error_lines import with_error_line
 

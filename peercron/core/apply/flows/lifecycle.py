@@ -10,13 +10,14 @@ from peercron.core.apply.flows.results import has_room_for_result
 from peercron.core.apply.flows.unrepaired import note_reopened, note_skipped_step, release_flow, settle_flow
 from peercron.core.apply.slots.backfill_rows import note_slot, outcome_of_flow
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import FLOWS_KEPT_BYTES, FLOWS_KEPT_PER_JOB
-from peercron.core.model.flows import ALONE, End, Flow, Step
+from peercron.core.limits import FLOWS_KEPT_BYTES, FLOWS_KEPT_PER_JOB, ITEM_VARIABLE_BYTES_MAX
+from peercron.core.model.flows import ALONE, CallArguments, End, Flow, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.params import Params
+from peercron.core.model.params import Params, merged
 from peercron.core.model.policies import SIDE_BY_SIDE, Overlap
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.flows.call_arguments import read_arguments, shown_arguments
 from peercron.core.queries.flows.jobs_of_flow import steps_behind
 from peercron.core.queries.flows.joins import is_join
 from peercron.core.queries.flows.packed_flows import (
@@ -28,7 +29,8 @@ from peercron.core.queries.flows.packed_flows import (
     pack_flow,
     partial_flow_of_slot,
 )
-from peercron.core.queries.flows.signature_defaults import takers_of
+from peercron.core.queries.flows.signature_defaults import is_call, takers_of
+from peercron.core.queries.queues.call_retries import call_of_run
 from peercron.core.queries.runs.lookups import find_run, live_runs
 from peercron.core.queries.runs.params import given_params, with_defaults_of_run
 from peercron.core.queries.slots.admission import can_give_way, is_under_way, waits_for_resume
@@ -74,6 +76,22 @@ def adopt_live_runs(state: ClusterState, job: Job) -> None:
             add_run(state, state.runs[run_id])
             if run.is_repair:
                 mark_as_repair(state, flow_id, Repair(origin=run.origin))
+
+
+def take_arguments(state: ClusterState, run: Run) -> None:
+    """Make the arguments of a call that ends the params of its flow. Until then, the run can change its item."""
+    flow, job, call = state.flows.get(run.id), state.jobs.get(run.job_uid), call_of_run(state, run)
+    if state.level not in rules.CALL_ARGUMENTS or flow is None or job is None or call is None or not is_call(job, run):
+        return
+    item = call[0]
+    if job.key in state.followers and (item.callee or not item.is_call):  # a task of Django has another form
+        is_readable = not item.binary and len(item.payload) <= ITEM_VARIABLE_BYTES_MAX
+        arguments = replace(
+            flow.arguments or CallArguments(), item=item.payload.decode(errors="replace") if is_readable else ""
+        )
+        given = merged(flow.params, shown_arguments(arguments))
+        takers = takers_of(state, job, merged(flow.params, read_arguments(arguments).params))
+        state.flows[flow.id] = replace(flow, params=given, takers=takers, arguments=arguments)
 
 
 def add_run(state: ClusterState, run: Run) -> None:

@@ -8,6 +8,7 @@ from peercron.core.apply.flows.lifecycle import flow_to_repeat, replace_ended_fl
 from peercron.core.apply.flows.results import fits_into
 from peercron.core.apply.flows.unrepaired import settle_flow
 from peercron.core.cluster_state import ClusterState
+from peercron.core.dropped_results import RESULT_DROPPED
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import End, Step
 from peercron.core.model.jobs import Job
@@ -16,10 +17,10 @@ from peercron.core.model.runs import RunState
 from peercron.core.queries.flows.joins import end_of_step, outcomes_by_slot
 from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow
 from peercron.core.queries.flows.repeated_runs import repeated_run
+from peercron.core.queries.flows.result_readers import has_readers
 from peercron.core.queries.runs.params import with_defaults_of_run
 from peercron.core.reasons import coded, parts_of, words
 from peercron.core.row_copies import replace
-from peercron.core.run_notes import RESULT_DROPPED
 
 
 def count_for_flow(state: ClusterState, end: End) -> None:
@@ -32,6 +33,10 @@ def count_for_flow(state: ClusterState, end: End) -> None:
     if known is None or old is None or not old.ended_ms or old.state is RunState.SUCCEEDED:
         return
     result = end.result if fits_into(known, end.job_key, end.result) else ""
+    if result != end.result and state.level in rules.WHOLE_INPUT:
+        if has_readers(state, end.job_key, is_object=end.result.startswith("{")):
+            return  # the step stays unsuccessful, so no later step runs without its result
+        end = replace(end, result="")
     flow = replace(known.flow, results_length=known.flow.results_length + len(result))
     flow = with_defaults_of_run(state, flow, end.run_id)
     reason = end.reason if result == end.result else coded("flow_results_full", RESULTS_PER_FLOW_BYTES_MAX)

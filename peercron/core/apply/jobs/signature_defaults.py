@@ -8,6 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands.runs import ReportDefaults
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_MAX
+from peercron.core.model.flows import CallArguments
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.params import Params, flaw
 from peercron.core.placement.missing_job_classes import target_of
@@ -27,6 +28,8 @@ def report_defaults(state: ClusterState, command: ReportDefaults) -> Verdict:
         return Refused(state.index, Refusal.INVALID, problem)
     whole, job = state.runs.get(run.parent, run), state.jobs.get(run.job_uid)
     state.runs[whole.id] = replace(whole, signature_defaults=command.params)
+    if command.positional is not None and (flow := state.flows.get(run.id)) is not None:
+        state.flows[flow.id] = replace(flow, arguments=CallArguments(positional=command.positional))
     if job is not None and target_of(job.definition) == target_of(run.definition) != "":
         state.jobs[job.uid] = _with_defaults(state, job, command.params, command.other_names)
     state.touch(run.job_uid)

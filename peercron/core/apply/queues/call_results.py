@@ -20,7 +20,6 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.queues.calls import CANCELLED, keep_cancellation_ms, keep_result_ms, tries_with
 from peercron.core.reasons import coded, shortened, stored
 from peercron.core.row_copies import replace
-from peercron.core.run_notes import RESULT_DROPPED
 
 
 def call_of(state: ClusterState, run: Run) -> tuple[str, Item] | None:
@@ -42,12 +41,15 @@ def call_of(state: ClusterState, run: Run) -> tuple[str, Item] | None:
 def keep_result(
     state: ClusterState, run: Run, call: tuple[str, Item], outcome: RunState, reason: str, value: str
 ) -> None:
-    """Store the result of a call whose run has ended, unless the item has returned to its queue for a retry."""
+    """Store the result of a call whose run has ended, unless the item has returned to its queue for a retry.
+
+    After a success, `reason` says why the call has no value.
+    """
     queue, item = call
     if item.id in state.items.get(queue, ()):
         return
     succeeded = outcome is RunState.SUCCEEDED
-    reason = reason.partition(RESULT_DROPPED)[2] if succeeded and not value else "" if succeeded else reason
+    reason = "" if succeeded and value else reason
     if len(value) > RESULT_BYTES_MAX:
         reason, value = coded("value_too_long", RESULT_BYTES_MAX) if succeeded else reason, ""
     row = CallResult(

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import islice
 
+from peercron.core import rules
 from peercron.core.apply.coordination.leases import drop_lease
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
@@ -52,7 +53,7 @@ from peercron.core.model.message_queues import DEAD_LETTER_SUFFIX, Item, Queue
 from peercron.core.model.runs import RunState
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import is_expected
-from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.queues.item_runs import flaw_of_put, queue_index
 from peercron.core.queries.slots.rewinds import set_now_ms
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
@@ -204,6 +205,10 @@ def put_item(state: ClusterState, command: PutItem) -> Verdict:
     queue_key = f"{command.namespace}/{command.name}"
     if command.marks_duplicate and command.key and (present := item_with_key(state, queue_key, command.key)):
         return Done(state.index, -present)
+    if state.level in rules.WHOLE_INPUT and (
+        flaw := flaw_of_put(state, queue_key, command.payload, binary=command.binary)
+    ):
+        return Refused(state.index, Refusal.LIMIT, flaw)
     put = add_item(state, command)
     return put if isinstance(put, Refused) else Done(state.index, put)
 

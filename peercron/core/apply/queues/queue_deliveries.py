@@ -24,6 +24,7 @@ from peercron.core.apply.queues.message_queues import (
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.message_queues import AckItems, ExtendDelivery, NackItems, ReceiveItems
+from peercron.core.dropped_results import split_dropped
 from peercron.core.limits import (
     DELAY_MS_MAX,
     LEASE_FORM,
@@ -197,8 +198,10 @@ def pause_of_item_ms(state: ClusterState, run: Run, outcome: RunState) -> int:
     return pause_as_asked_ms(run, usual_ms, state.level)
 
 
-def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str) -> bool:
-    """Settle the queue item of a run that has just ended. `result`: see `AttemptFinished`.
+def settle_item_of_run(
+    state: ClusterState, run: Run, outcome: RunState, reason: str, result: str, dropped: str
+) -> bool:
+    """Settle the queue item of a run that has just ended. `result`, `dropped`: see `AttemptFinished`.
 
     Returns whether the item is a call that waits for a retry which its job expects. There are three cases:
 
@@ -218,7 +221,9 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
     else:
         _settle_item_of_run(state, run, outcome, reason)
     if kept is not None:
-        keep_result(state, run, kept, outcome, reason, result)
+        if outcome is RunState.SUCCEEDED and not dropped:
+            dropped = split_dropped(reason)[1]
+        keep_result(state, run, kept, outcome, dropped if outcome is RunState.SUCCEEDED else reason, result)
     return is_retried
 
 

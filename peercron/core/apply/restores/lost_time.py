@@ -5,23 +5,18 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from peercron.core import rules
 from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.runs.attempts import end_as_lost
 from peercron.core.apply.runs.runs import advance, end
 from peercron.core.cluster_state import ClusterState
+from peercron.core.dropped_results import RESULT_DROPPED, VALUE_LOST
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.queries.slots.lost_time import MAY_HAVE_STARTED, starts_at_most_once, success_of_live_run
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
-from peercron.core.run_notes import RESULT_DROPPED
-
-#: The reason of a run that has processed its queue item in the lost time. The caller of a call reads it too.
-ITEM_DONE: Final = RESULT_DROPPED + "a restore or a recovery has lost it"
 
 
 def begin_lost_time(state: ClusterState, through_ms: int) -> list[str]:
@@ -71,7 +66,8 @@ def end_as_done(state: ClusterState, run: Run, success: str) -> None:
     state.contests.pop(run.id, None)
     run = _without_attempt(state, state.runs[run.id], reason)
     if run.delivery or run.posted:  # after any other outcome, its item could be delivered again
-        end(state, run, RunState.SUCCEEDED, ITEM_DONE)
+        why = coded("item_done_in_lost_time") if state.level in rules.WHOLE_INPUT else RESULT_DROPPED + VALUE_LOST
+        end(state, run, RunState.SUCCEEDED, why, dropped=VALUE_LOST)
     else:  # a skipped run has no attempts, and the history has those of the success
         unbegun = replace(run, attempts=(), shards=0, ended=(), elements=None)
         end(state, replace(unbegun, is_repair=True, is_forced=False, done_by=success), RunState.SKIPPED, reason)

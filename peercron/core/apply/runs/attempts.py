@@ -6,6 +6,7 @@ from peercron.core import rules
 from peercron.core.apply.alerts.pings import note_start
 from peercron.core.apply.coordination.locks import free_locks_of_attempt
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.flows.results import checked_end
 from peercron.core.apply.pools.pool_queues import count_start
 from peercron.core.apply.queues.queue_item_runs import return_item_of_run
 from peercron.core.apply.runs.attempt_grants import record_step
@@ -116,6 +117,7 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
     if run is None or attempt is None:
         note_late_result(state, command)
         return stale_attempt(state, command.run_id, command.token)
+    command = checked_end(state, run, command)
     if command.has_filled_disk:
         run = _pin(state, run, attempt)
     released = command.started_ms != NEVER_STARTED and _is_released(state, run, attempt)
@@ -153,7 +155,14 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
         if run.posted and command.outcome in retries.FAILURES:
             return_item_of_run(state, run, OUTCOMES[command.outcome], reason)
         else:
-            end(state, run, OUTCOMES[command.outcome], run.reason if asked else reason, command.result)
+            end(
+                state,
+                run,
+                OUTCOMES[command.outcome],
+                run.reason if asked else reason,
+                command.result,
+                command.result_dropped,
+            )
     # Without this first call, the job's next run would get the room before those that wait for it.
     if attempt.member in state.workers and not (state.pool_ranks and _ends_step(state, run)):
         use_room(state, attempt.member)

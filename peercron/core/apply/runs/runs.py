@@ -33,9 +33,10 @@ from peercron.core.apply.flows.lifecycle import (
     forget_flow,
     mark_as_repair,
     order_flows,
+    take_arguments,
     withdraw_flow,
 )
-from peercron.core.apply.flows.results import reason_of_success
+from peercron.core.apply.flows.results import flaw_of_shards, reason_of_success
 from peercron.core.apply.modes.queue import put_item_for_run
 from peercron.core.apply.pools.node_capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.pools.pool_order import earlier_run
@@ -856,15 +857,18 @@ def update_waiting_runs(state: ClusterState, job: Job) -> None:
             give_rank(state, job, run)
 
 
-def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str = "") -> None:
+def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str = "", dropped: str = "") -> None:
     """Record the outcome of a live run that has no live attempt. The caller must then call `advance`.
 
-    `result` is that of the last attempt. It is kept for the caller, if the run is a call.
+    `result` is that of the last attempt, and `dropped` says why it has none. The caller of a call gets them.
     """
     assert run.live_attempt is None, "an attempt ends before its run"
     assert outcome not in LIVE_RUN_STATES, "an outcome is final"
     if run.flow and outcome is RunState.SUCCEEDED:
-        reason = reason_of_success(state, run, reason)
+        flaw = flaw_of_shards(state, run)
+        outcome, reason = (RunState.FAILED, flaw) if flaw else (outcome, reason_of_success(state, run, reason))
+    if run.flow and run.delivery:
+        take_arguments(state, run)
     ended = replace(
         run,
         state=outcome,
@@ -879,7 +883,7 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
         is_held=False,
     )
     del state.runs[run.id]
-    is_retried = settle_item_of_run(state, run, outcome, reason, result)
+    is_retried = settle_item_of_run(state, run, outcome, reason, result, dropped)
     if is_retried and withdraw_flow(state, run):
         ended = replace(ended, flow=ALONE)
     _leave_queues(state, run)

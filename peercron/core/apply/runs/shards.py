@@ -9,10 +9,11 @@ from collections.abc import Sequence
 from typing import Any
 
 from peercron.core import rules
-from peercron.core.apply.flows.results import why_dropped
+from peercron.core.apply.flows.results import lacks_result, why_dropped
 from peercron.core.apply.pools.node_capacity_queues import stop_waiting
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, refuse
+from peercron.core.dropped_results import RESULT_DROPPED
 from peercron.core.limits import BARRIER_MS_MAX, SHARD_TAILS_KEPT, SHARDS_SHOWN_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
@@ -31,7 +32,6 @@ from peercron.core.queries.runs.counted_shards import counts_shards, has_failed_
 from peercron.core.queries.runs.lookups import find_entry, find_run
 from peercron.core.reasons import coded, joined, stored
 from peercron.core.row_copies import replace
-from peercron.core.run_notes import RESULT_DROPPED
 
 
 def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[Member]) -> bool:
@@ -83,6 +83,8 @@ def with_plan(state: ClusterState, job: Job, run: Run, plan: PartPlan) -> Run:
     for part in plan.done:
         why = why_dropped(part.reason) if part.state is RunState.SUCCEEDED else "it was reported too late"
         reason = stored(state.level, joined([before, RESULT_DROPPED + why]) if why else before)
+        if state.level in rules.WHOLE_INPUT:
+            reason = stored(state.level, coded("part_without_result") if lacks_result(part) else before)
         done.append(Shard(part.n, part.member, RunState.SUCCEEDED, (), state.now_ms, reason))
     return replace(
         run,

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.flows import Flow, Step
+from peercron.core.model.flows import CallArguments, Flow, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.flows.job_keys import current_key
@@ -33,8 +33,12 @@ class KnownFlow(NamedTuple):
 def pack_flow(flow: Flow, steps: dict[str, Step]) -> bytes:
     """Pack an ended flow. The id comes first, so that `find_flow` need not unpack other flows."""
     rows = [[key, *_step_values(step)] for key, step in steps.items()]
-    end = None if flow.takers else -1 if flow.defaults else -2  # the same bytes as in older releases
+    end = (
+        None if flow.arguments else -1 if flow.takers else -2 if flow.defaults else -3
+    )  # the same bytes as in older releases
     values = astuple(flow)[:end]
+    if flow.arguments is not None:
+        values = (*values[:-1], {"item": flow.arguments.item, "positional": flow.arguments.positional})
     return dumps([*values, rows], ensure_ascii=False, separators=(",", ":")).encode("utf-8", "surrogatepass")
 
 
@@ -42,6 +46,8 @@ def unpack_flow(packed: bytes) -> KnownFlow:
     """Return the flow that `pack_flow` packed."""
     *values, rows = loads(packed)
     values = [tuple(map(tuple, value)) if isinstance(value, list) else value for value in values]
+    if isinstance(call := values[-1], dict):
+        values[-1] = CallArguments(call["item"], None if call["positional"] is None else tuple(call["positional"]))
     return KnownFlow(Flow(*values), {key: _unpack_step(*step) for key, *step in rows})
 
 

@@ -15,7 +15,14 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask
-from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, KNOWN_NAMES, REPORTED, digest_of
+from peercron.core.param_digests import (
+    ASKS_POSITIONAL,
+    HAS_LATER_STEPS,
+    KNOWN_DEFAULTS,
+    KNOWN_NAMES,
+    REPORTED,
+    digest_of,
+)
 from peercron.core.queries.flows.jobs_of_flow import first_job, steps_behind
 from peercron.core.queries.flows.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.flows.repeated_runs import repeated_run
@@ -28,8 +35,17 @@ from peercron.core.validation.params import only_declared
 
 def signature_defaults(state: ClusterState, job: Job, run: Run | None) -> Params:
     """Return the defaults that a run of the job passes on. None stands for a run that is gone."""
-    own = job.signature_defaults if run is None or run.signature_defaults is None else run.signature_defaults
+    own = defaults_of_function(job, run)
     return own if own and _passes_on(state, job, run) else ()
+
+
+def defaults_of_function(job: Job, run: Run | None) -> Params:
+    return job.signature_defaults if run is None or run.signature_defaults is None else run.signature_defaults
+
+
+def parameter_names(job: Job) -> tuple[str, ...]:
+    """Return the parameters of a job's function, as far as an import or an attempt has reported them."""
+    return job.parameters or (*dict(job.signature_defaults), *job.signature_names)
 
 
 def stored_secrets(state: ClusterState, first: Job, defaults: Params) -> Params:
@@ -43,10 +59,10 @@ def stored_secrets(state: ClusterState, first: Job, defaults: Params) -> Params:
 def defaults_for_old_step(state: ClusterState, first: Job, run_id: str) -> Params:
     """Return the defaults that a retried step inherits from the job `first`, if the step's run and flow are gone.
 
-    Returns no defaults if a call may have begun the flow, because a call passes on none.
+    Returns no defaults if a call may have begun the flow, because its arguments are gone.
     """
     defaults = merged(signature_defaults(state, first, None), first.definition.params)
-    if not defaults or not _takes_calls(first) or (step := find_entry(state, run_id)) is None:
+    if not defaults or not takes_calls(first) or (step := find_entry(state, run_id)) is None:
         return defaults
     of_slot = [
         unpack_entry(first.uid, each) for each in state.ledger.get(first.uid, ()) if slot_ms_of(each) == step.slot_ms
@@ -62,8 +78,13 @@ def variables_for_report(state: ClusterState, run: Run, definition: Definition) 
     if not isinstance(definition.task, ClassTask):
         return {}
     job, whole = state.jobs.get(run.job_uid), state.runs.get(run.parent, run)
-    if job is None or definition.mode is Mode.SLICE or is_call(job, whole):
+    if job is None or definition.mode is Mode.SLICE:
         return {}
+    if is_call(job, whole):
+        if job.key not in state.followers or state.level not in rules.CALL_ARGUMENTS:
+            return {}
+        digest = digest_of(defaults_of_function(job, whole), job.signature_names)
+        return {KNOWN_DEFAULTS: digest, HAS_LATER_STEPS: "1", ASKS_POSITIONAL: "1"}
     if not _passes_on(state, job, whole):
         return {} if job.parameters else {KNOWN_NAMES: digest_of(job.signature_defaults, job.signature_names)}
     known = {KNOWN_DEFAULTS: digest_of(signature_defaults(state, job, whole), job.signature_names)}
@@ -71,11 +92,11 @@ def variables_for_report(state: ClusterState, run: Run, definition: Definition) 
 
 
 def is_call(job: Job, run: Run | None) -> bool:
-    """Return whether the run is a call. It passes on no defaults: its arguments are no params, but override them."""
-    return run is not None and _takes_calls(job) and not (run.manual or run.posted or run.is_repair)
+    """Return whether the run is a call. See `call_arguments` for what it passes on."""
+    return run is not None and takes_calls(job) and not (run.manual or run.posted or run.is_repair)
 
 
-def _takes_calls(job: Job) -> bool:
+def takes_calls(job: Job) -> bool:
     return bool(job.definition.queue) and isinstance(job.definition.task, ClassTask)
 
 
@@ -91,8 +112,7 @@ def _passes_on(state: ClusterState, job: Job, run: Run | None) -> bool:
 # A step ignores a param that is meant for another step. So only this record tells it that a deployment has renamed or
 # removed its own parameter. An import declares the parameters of each function, which need not have run yet.
 # Without an import, the cluster has only those that the last attempt has reported. The deployment may then be older
-# than
-# the flow, so the step gets a note, and does not fail.
+# than the flow, so the step fails only if another of its parameters has no value.
 
 
 def takers_of(state: ClusterState, first: Job, given: Params) -> tuple[tuple[str, str], ...]:
@@ -105,15 +125,15 @@ def takers_of(state: ClusterState, first: Job, given: Params) -> tuple[tuple[str
 
 def _taken_by(job: Job, given: Params) -> str:
     element = job.definition.for_each.param if job.definition.for_each else ""  # it replaces the flow's param
-    known = job.parameters or (*dict(job.signature_defaults), *job.signature_names)
+    known = parameter_names(job)
     passed, mark = only_declared(job.definition, given) if known else (), "" if job.parameters else REPORTED
     return " ".join([mark + name for name, _ in passed if name in known and name != element])
 
 
 def imported_names(state: ClusterState, run: Run) -> tuple[str, ...]:
-    """Return the parameters that the last import has declared for a run's function, if the run has taken params."""
+    """Return the parameters that the cluster knows of a run's function, if the run has taken params."""
     job = state.jobs.get(run.job_uid)
-    return job.parameters if job is not None and job.parameters and taken_names(state, run) else ()
+    return parameter_names(job) if job is not None and taken_names(state, run) else ()
 
 
 def taken_names(state: ClusterState, run: Run) -> tuple[str, ...]:

@@ -7,23 +7,23 @@ import re
 from collections.abc import Iterator
 from dataclasses import field
 from functools import lru_cache
-from itertools import islice
 from typing import Final
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
+from peercron.core.dropped_results import NO_DICT, RESULT_DROPPED, VALUE_LOST
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, Flow, Step
-from peercron.core.model.jobs import Job
+from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.joins import LIST_NOT_KEPT, JoinSlot
 from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
-from peercron.core.model.task_kinds import ClassTask
-from peercron.core.names import ANY_RESULT, ANY_STEP, RESULTS_DROPPED, RESULTS_MISSING
+from peercron.core.model.task_kinds import ClassTask, CommandTask
+from peercron.core.names import ANY_STEP
 from peercron.core.portable_text import without_deep_parts
 from peercron.core.queries.flows.job_keys import last_key
-from peercron.core.queries.flows.jobs_of_flow import steps_behind
+from peercron.core.queries.flows.jobs_of_flow import first_job, steps_behind
 from peercron.core.queries.flows.joins import (
     find_join_slot,
     is_join,
@@ -32,18 +32,15 @@ from peercron.core.queries.flows.joins import (
     results_of_join_slot,
 )
 from peercron.core.queries.flows.packed_flows import find_flow, flow_of_slot
+from peercron.core.queries.flows.result_readers import jobs_before, usual_result
 from peercron.core.queries.runs.lookups import find_run, kept_runs, last_ended_run, packed_since
 from peercron.core.queries.runs.packed_runs import has_outcome, slot_ms_of, unpack_run
 from peercron.core.queries.slots.admission import done_by
 from peercron.core.reasons import first_code, parts_of, words
-from peercron.core.run_notes import NO_DICT, RESULT_DROPPED
 from peercron.first_use import dataclass
 
-#: A run is told this many reasons for missing results, each cut to this length, and the number of the others.
-REASONS_MAX: Final = 10
+#: The reason of a run that lacks a result is cut to this length, which leaves room for the advice.
 REASON_CHARS_MAX: Final = 300
-#: A Python step is told of this many lost results of each kind by name, so that their variable is not too long.
-GAPS_MAX: Final = 16
 
 
 @dataclass(slots=True)
@@ -53,14 +50,16 @@ class EarlierResults:
     namespace: str
     #: Job key -> its result as JSON. Only that of a Python step can be no object. Steps without a result are left out.
     found: dict[str, str] = field(default_factory=dict)
-    #: One sentence for each result that the run does not get.
+    #: One sentence for each result that the run does not get. `apply` reads them for the list of `for_each`.
     missing: list[str] = field(default_factory=list)
     #: Those of `missing` that only a restore or a recovery causes. `apply` ignores them below `rules.LOST_TIME`.
     lost: list[str] = field(default_factory=list)
     #: Job key -> id of the successful run to which its result belongs, also if that result is missing.
     run_ids: dict[str, str] = field(default_factory=dict)
-    #: (kind, job key or ANY_STEP) -> why a result that has existed is lost; see `gaps`. `apply` does not read it.
-    dropped: dict[tuple[str, str], str] = field(default_factory=dict)
+    #: (kind, job key or ANY_STEP) -> why a result is missing; see `flaw_of_results`. `apply` does not read it.
+    gaps: dict[tuple[str, str], str] = field(default_factory=dict)
+    #: The flow of the run, or the one whose step the run repeats.
+    flow: Flow | None = None
 
     def name(self, key: str) -> str:
         """Return the name of a job of the run's namespace, or the whole key of another job."""
@@ -92,56 +91,39 @@ class EarlierResults:
 
     def note_drop(self, key: str, reason: str) -> tuple[str, str]:
         """Note if the reason of a success says that its result was dropped. Returns the kind and a sentence, or ""."""
-        if not (why := words(reason).partition(RESULT_DROPPED)[2]):
+        cause = (
+            VALUE_LOST if first_code(reason) == "item_done_in_lost_time" else words(reason).partition(RESULT_DROPPED)[2]
+        )
+        if not (why := cause):
             return "", ""
         if '["part_results_dropped",' in reason:
             kind, why = "parts", f"the result of {self.name(key)} lacks {why}"
         else:
             kind = "values" if why.startswith(NO_DICT) else "objects"
             why = f"the result of {self.name(key)} was dropped: {why}"
-        self.dropped[kind, key] = why
+        self.gaps["lost" if cause == VALUE_LOST else kind, key] = why
         return kind, why
 
     def note_loss(self, key: str, why: str) -> None:
         """Note that the result of this step, or of ANY_STEP, is no longer kept."""
         self.missing.append(why)
-        self.dropped["objects", key] = why
-
-    def gaps(self) -> dict[str, dict[str, str]]:
-        """Return kind -> name of a step -> why the run lacks its result.
-
-        The kinds are "objects", "values" for results that were no objects, and "parts" for a list with gaps.
-        """
-        gaps: dict[str, dict[str, str]] = {}
-        for (kind, key), why in self.dropped.items():
-            if (key in self.found) == (kind == "parts"):
-                named = gaps.setdefault(kind, {})
-                named[self.name(key) if len(named) < GAPS_MAX else ANY_STEP] = why[:REASON_CHARS_MAX]
-        return gaps
+        self.gaps["lost", key] = why
 
     def variables(self) -> dict[str, str]:
-        """Return an environment variable for each plain value, and RESULTS_MISSING if there is something to tell.
-
-        If several values would get the same variable, none of them gets it.
+        """Return an environment variable for each plain value that can have one.
 
         >>> EarlierResults("ops", {"ops/extract": '{"rows":5,"files":["a"]}', "db/clean-a": '{"ok":true}'}).variables()
         {'PEERCRON_FROM_EXTRACT_ROWS': '5', 'PEERCRON_FROM_DB_CLEAN_A_OK': 'true'}
         """
+        return {name: values[0][1] for name, values in self.by_variable().items() if not _flaw_of_variable(values)}
+
+    def by_variable(self) -> dict[str, list[tuple[str, str]]]:
+        """Return the name of a variable -> the source and the text of each plain value that would get it."""
         values: dict[str, list[tuple[str, str]]] = {}
         for step, name, text in self._plain_values():
             variable = re.sub(r"[^A-Z0-9_]", "_", f"PEERCRON_FROM_{step}_{name}".upper())
             values.setdefault(variable, []).append((f"{name!r} of {step}", text))
-        variables, missing = {}, [*self.missing]
-        for variable, ((source, text), *others) in values.items():
-            if others:
-                why = f"{source} and {others[0][0]} would share it"
-            elif "\0" in text:
-                why = f"{source} has a NUL character"
-            else:
-                variables[variable] = text
-                continue
-            missing.append(f"{variable} is not set, because {why} (read $PEERCRON_RESULTS)")
-        return variables | ({RESULTS_MISSING: _told(missing)} if missing else {})
+        return values
 
     def _plain_values(self) -> Iterator[tuple[str, str, str]]:
         for key, result in self.found.items():
@@ -155,13 +137,57 @@ def _plain_values_of(result: str) -> tuple[tuple[str, str], ...]:
     return tuple([(name, value if isinstance(value, str) else json.dumps(value)) for name, value in plain])
 
 
-def variables_for_python(state: ClusterState, run: Run, results: EarlierResults | None) -> dict[str, str]:
-    """Return the variables that tell a Python job which results are lost, and whether later steps take any value."""
-    if results is None:
-        return {}
-    variables = {RESULTS_DROPPED: json.dumps(gaps)} if (gaps := results.gaps()) else {}
+def _flaw_of_variable(values: list[tuple[str, str]]) -> str:
+    source, text = values[0]
+    if other := next((each for each, value in values if value != text), ""):
+        return f"{source} and {other} would share it"
+    return f"{source} has a NUL character" if "\0" in text else ""
+
+
+def flaw_of_results(state: ClusterState, results: EarlierResults, definition: Definition) -> str:
+    """Return why a step must not start with these results, or "". It would have nothing in the place of one."""
+    if not isinstance(definition.task, CommandTask | ClassTask):
+        return ""
+    for (kind, key), why in results.gaps.items():
+        keys = jobs_before(state, definition.key) if key == ANY_STEP else [key]
+        if lacking := next((each for each in keys if _lacks(state, results, definition, kind, each)), ""):
+            first = results.name(first_job(state, lacking) if lacking in state.job_uids else lacking)
+            start = results.name(definition.key if kind == "not run" else lacking)
+            return f"{why[:REASON_CHARS_MAX]}; to run with it, enter: peercron flow retry {first} --from {start}"
+    for variable, values in results.by_variable().items() if isinstance(definition.task, CommandTask) else ():
+        if why := _flaw_of_variable(values):
+            what = f"{variable} cannot be set, because {why}"[:REASON_CHARS_MAX]
+            return f"{what}; rename the value, or put it into a list or an object, which gets no variable"
+    return ""
+
+
+def _lacks(state: ClusterState, results: EarlierResults, definition: Definition, kind: str, key: str) -> bool:
+    """Return whether a gap of this kind keeps a result from the step.
+
+    The kinds "objects", "values" and "parts" were dropped below `rules.WHOLE_INPUT`. For "lost" and "not run", the
+    job's other runs tell whether it leaves results. Without any, a lost success counts as having left one.
+    """
+    is_python = isinstance(definition.task, ClassTask)
+    if key in results.found or kind == "parts":
+        return key in results.found and kind == "parts"
+    if kind in ("objects", "values"):
+        return kind == "objects" or is_python
+    job = state.jobs.get(state.job_uids.get(key, ""))
+    if job is None or not isinstance(job.definition.task, CommandTask | ClassTask):
+        return False
+    if (usual := usual_result(state, key)) is None:
+        return kind == "lost"
+    if kind == "lost":
+        return usual.startswith("{") or (is_python and bool(usual))
+    return usual.startswith("{") and not _is_replaced_list(state, results, definition, key, usual)
+
+
+def _is_replaced_list(state: ClusterState, results: EarlierResults, own: Definition, key: str, usual: str) -> bool:
+    """Return whether a result is only the list for whose element a run by hand has a param."""
+    first = state.jobs.get(results.flow.job_uid) if results.flow is not None else None
+    for_each = (own if first is None else first.definition).for_each
     return (
-        variables | {ANY_RESULT: "1"} if run.job_key in state.followers and takes_any_value(state, run) else variables
+        for_each is not None and for_each.step == key and [*json.loads(without_deep_parts(usual))] == [for_each.result]
     )
 
 
@@ -186,6 +212,7 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
     if flow is None and not after and run.job_key not in state.followers:
         return None
     results, steps = EarlierResults(run.job_key.partition("/")[0]), state.flow_steps.get(run.flow, {})
+    results.flow = flow
     first_uid = run.job_uid if flow is None else flow.job_uid
     first = state.jobs.get(first_uid)
     if (join_slot := find_join_slot(state, first_uid, run.slot_ms)) is not None:
@@ -199,10 +226,14 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
         results.note_loss(ANY_STEP, why)
         after = ()
     if first is not None and first.definition.after:
-        repeated = _steps_before_repeated(state, first, run if flow is None else find_run(state, flow.id))
+        first_run = run if flow is None else find_run(state, flow.id)
+        repeated = _steps_before_repeated(results, state, first, first_run)
         if repeated is None:
             results.note_loss(ANY_STEP, "the flow of the repeated run is no longer kept, and neither are its results")
             after = ()
+        elif not repeated and join_slot is None and first_run is not None and first_run.manual:
+            for key in jobs_before(state, first.key):
+                results.gaps["not run", key] = f"{results.name(key)} leaves a result, but has not run in this flow"
         steps = (repeated or {}) | steps
     for key, step in steps.items():
         results.add(key, step)
@@ -279,6 +310,9 @@ def _note_old_success(results: EarlierResults, state: ClusterState, key: str, re
         run = find_run(state, run_id)
         if run is not None and run.state is RunState.SUCCEEDED:
             results.note_drop(last_key(key), run.reason)
+            if (result := result_of_run(run)) and last_key(key) not in results.found:
+                why = f"the flow has no room for the result of {results.name(last_key(key))}"
+                results.gaps.setdefault(("objects" if result.startswith("{") else "values", last_key(key)), why)
         elif key not in results.found:
             results.note_loss(last_key(key), _too_old(results, key))
             results.lost += [_too_old(results, key)] * (run is not None)
@@ -318,7 +352,9 @@ def _add_before_join(results: EarlierResults, key: str, result: str) -> None:
         results.found[key] = result
 
 
-def _steps_before_repeated(state: ClusterState, job: Job, run: Run | None) -> dict[str, Step] | None:
+def _steps_before_repeated(
+    results: EarlierResults, state: ClusterState, job: Job, run: Run | None
+) -> dict[str, Step] | None:
     """Return the steps of the flow in which the run that this one repeats was a step, without it and the later steps.
 
     Returns no steps if the run repeats no step of a flow, and None if that flow is no longer kept.
@@ -336,7 +372,7 @@ def _steps_before_repeated(state: ClusterState, job: Job, run: Run | None) -> di
     known = find_flow(state, flow_id)
     if known is None:
         return None
-    later = steps_behind(state, job.key)
+    results.flow, later = known.flow, steps_behind(state, job.key)
     return {key: step for key, step in known.steps.items() if key != job.key and key not in later}
 
 
@@ -350,8 +386,3 @@ def _leaves_results(state: ClusterState, key: str) -> bool:
         return last is not None
     results = [attempt.result for attempt in last.tries if attempt.result]
     return any(result.startswith("{") for result in results) if state.level in rules.STEP_VALUES else bool(results)
-
-
-def _told(missing: list[str]) -> str:
-    told = [why[:REASON_CHARS_MAX].replace("\0", " ") for why in islice(missing, REASONS_MAX)]
-    return "; ".join(told + [f"and {len(missing) - len(told)} more"] * (len(missing) > len(told)))

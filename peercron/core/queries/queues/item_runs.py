@@ -15,9 +15,9 @@ from peercron.core.model.message_queues import DEAD_LETTER_SUFFIX, Item, QueueIn
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Run
-from peercron.core.model.task_kinds import ClassTask, HttpTask, Task
+from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
 from peercron.core.model.triggers import ManualTrigger, QueueTrigger
-from peercron.core.names import is_valid_name
+from peercron.core.names import is_valid_name, short_name
 from peercron.core.portable_text import quoted
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import coded
@@ -130,7 +130,7 @@ def with_item(state: ClusterState, run: Run, task: Task) -> tuple[Task, dict[str
     If the run has no item, return the unchanged task and no variables.
 
     A JSON payload goes into PEERCRON_ITEM, and a binary one into PEERCRON_ITEM_BASE64. If the payload is too long for a
-    variable, neither is set. The run can then read it from GET /v1/queues/{namespace}/{name}/items/{id}.
+    variable, neither is set, and the attempt must not start; see `flaw_of_delivery`.
 
     An HTTP task gets neither of these two variables. If the task has no body, the payload becomes the body.
     """
@@ -149,9 +149,32 @@ def with_item(state: ClusterState, run: Run, task: Task) -> tuple[Task, dict[str
         of_call = {"PEERCRON_CALLEE": item.callee, "PEERCRON_CALL_HEADERS": item.headers}
         facts |= {name: value for name, value in of_call.items() if value}
     text = b64encode(item.payload).decode() if item.binary else item.payload.decode("utf-8", "replace")
-    if len(text.encode()) <= ITEM_VARIABLE_BYTES_MAX:
+    if not flaw_of_item(run.job_key, task, item.payload, binary=item.binary):
         facts["PEERCRON_ITEM_BASE64" if item.binary else "PEERCRON_ITEM"] = text
     return task, facts
+
+
+def flaw_of_item(job_key: str, task: Task, payload: bytes, *, binary: bool) -> str:
+    """Return why a job cannot get an item with this payload, as a reason code, or "". Base64 needs a third more."""
+    most = ITEM_VARIABLE_BYTES_MAX // 4 * 3 if binary else ITEM_VARIABLE_BYTES_MAX
+    if len(payload) <= most or not isinstance(task, CommandTask | ClassTask):
+        return ""
+    return coded("item_too_long", short_name(job_key), most, len(payload))
+
+
+def flaw_of_put(state: ClusterState, queue_key: str, payload: bytes, *, binary: bool) -> str:
+    """Return why a job that takes the items of the queue cannot get this payload, or ""."""
+    if not flaw_of_item("", CommandTask(), payload, binary=binary):  # most items need no search
+        return ""
+    jobs = sorted([(job.key, job) for job in state.jobs.values() if job.definition.queue == queue_key])
+    return next(filter(None, [flaw_of_item(key, job.definition.task, payload, binary=binary) for key, job in jobs]), "")
+
+
+def flaw_of_delivery(state: ClusterState, run: Run, task: Task) -> str:
+    """Return why a run cannot get its item, or "". Such an item was put before the job existed, or was moved."""
+    delivery = state.deliveries.get(run.delivery)
+    item = state.items[delivery.queue][delivery.items[0]] if delivery is not None else None
+    return "" if item is None else flaw_of_item(run.job_key, task, item.payload, binary=item.binary)
 
 
 def _with_body(task: HttpTask, item: Item) -> HttpTask:

@@ -11,14 +11,16 @@ from typing import NamedTuple
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.patterns import Matcher
-from peercron.core.model.flows import Flow
+from peercron.core.model.flows import CallArguments, Flow
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.params import Params, flaw, merged, variable
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Run
+from peercron.core.queries.flows.call_arguments import read_arguments
 from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.queries.flows.signature_defaults import (
     defaults_for_old_step,
+    defaults_of_function,
     is_call,
     signature_defaults,
     stored_secrets,
@@ -126,8 +128,8 @@ def with_defaults_of_run(state: ClusterState, flow: Flow, run_id: str) -> Flow:
     run, job = find_run(state, run_id), state.jobs.get(flow.job_uid)
     if run is not None and run.inherited is not None:  # the retry of a step whose own flow was dropped
         return replace(flow, defaults=run.inherited)
-    if job is not None and is_call(job, run):
-        return flow
+    if job is not None and run is not None and is_call(job, run):
+        return flow if flow.arguments is None else _with_defaults_of_call(flow, job, run, flow.arguments)
     of_function = signature_defaults(state, job, run) if job is not None else ()
     if run is not None and run.params:
         used = merged(of_function, run.params)
@@ -137,6 +139,14 @@ def with_defaults_of_run(state: ClusterState, flow: Flow, run_id: str) -> Flow:
     known = run or find_entry(state, run_id)
     then = find_revision(state, job, known.revision_number) if known is not None else None
     return replace(flow, defaults=merged(of_function, (then or job).definition.params))
+
+
+def _with_defaults_of_call(flow: Flow, job: Job, run: Run, call: CallArguments) -> Flow:
+    """Return the flow with the defaults that no argument has replaced. A call uses those of its function first."""
+    arguments = read_arguments(call)
+    given = {variable(name) for name, _ in arguments.params}
+    defaults = merged(run.params, defaults_of_function(job, run)) if arguments.is_complete else ()
+    return replace(flow, defaults=tuple([pair for pair in defaults if variable(pair[0]) not in given]))
 
 
 def params_of_step(state: ClusterState, flow: Flow, job: Job) -> RunParams:
@@ -152,10 +162,10 @@ def _given_to_step(state: ClusterState, flow: Flow, job: Job) -> Params:
     """Return the flow's params, without those that are meant for other steps.
 
     A param is left out if the flow's first job has it, and `job` does not declare it. A param that neither job knows is
-    passed on.
+    passed on, unless it is an argument of a call.
     """
     first, own = state.jobs.get(flow.job_uid), only_declared(job.definition, flow.params)
-    if first is None or own == flow.params:
+    if first is None or own == flow.params or flow.arguments is not None:
         return own
     defaults = signature_defaults(state, first, find_run(state, flow.id))
     names = [*names_of(first.definition), *dict(defaults), *first.signature_names]

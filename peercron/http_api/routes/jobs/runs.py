@@ -274,15 +274,17 @@ async def report_defaults(request: web.Request, _: NoQuery) -> api.DefaultsTaken
     token, params = as_integer(body.get("token")), body.get("params")
     if type(token) is not int or not isinstance(params, dict) or not all(type(each) is str for each in params.values()):
         raise ConfigError([Problem("", "must be an object with `token` (a whole number) and `params` (texts by name)")])
-    names = body.get("other_names", [])
-    if not isinstance(names, list) or not all(type(each) is str for each in names):
-        raise ConfigError([Problem("other_names", "must be a list of texts")])
+    names, positional = body.get("other_names", []), body.get("positional")
+    for key, value in (("other_names", names), ("positional", positional or [])):
+        if not isinstance(value, list) or not all(type(each) is str for each in value):
+            raise ConfigError([Problem(key, "must be a list of texts")])
     await catch_up_for_attempt(request)
     run_id = authenticate_attempt(request, request.match_info["id"], token)
     run = node_of(request).state.runs.get(run_id)
     if run is not None and run.definition is not None and is_isolated(run.definition.task):
         raise Refused("forbidden", "permission denied: only a Python job sets the params of later steps in this way")
-    await commit(request, ReportDefaults(run_id, token, tuple(params.items()), tuple(names)))
+    by_position = None if positional is None else tuple(positional or ())
+    await commit(request, ReportDefaults(run_id, token, tuple(params.items()), tuple(names), by_position))
     return {"run": run_id}
 
 

@@ -76,7 +76,7 @@ class PartCluster:
         return next(runs_of(self.state, job(self.state, name).uid))
 
     def missing(self) -> str:
-        return self.spec(only_run(self.state, "publish")).env.get("PEERCRON_RESULTS_MISSING", "")
+        return self.spec(only_run(self.state, "publish")).problem
 
     def publishes(self) -> Any:
         """End the step `publish`. Returns the result of convert that it got."""

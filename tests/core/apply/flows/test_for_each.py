@@ -77,8 +77,7 @@ def test_an_empty_list_succeeds_even_without_a_node():
         ({"result": '{"files":' + "[" * 200 + "]" * 200 + "}"}, "list_too_deep"),
         ({"result": json.dumps({"files": [0] * (SHARDS_MAX + 1)})}, "list_too_long"),
         ({"result": '{"files":["' + "é" * 9_000 + '"]}'}, "list_too_large"),
-        ({"reason": "result dropped: it is longer than 16384 bytes"}, "list_too_large"),
-        ({"reason": "result dropped: it is not UTF-8 text"}, "list_unavailable"),
+        ({"result_dropped": "it is longer than 16384 bytes"}, "list_unavailable"),
         ({"outcome": AttemptState.FAILED}, "list_unavailable"),
     ],
 )
@@ -88,6 +87,23 @@ def test_a_run_without_a_valid_list_fails_before_any_part_starts(end, code):
     run = cluster.last()
     assert (run.state, code_of(run.reason), run.tries, cluster.state.flows) == (RunState.FAILED, code, (), {})
     assert ("queue" in words(run.reason)) == code.startswith("list_too_l")
+
+
+@pytest.mark.parametrize(("why", "code"), [("longer than 16384 bytes", "list_too_large"), ("bad", "list_unavailable")])
+def test_at_level_7_the_run_after_a_dropped_list_fails(why, code):
+    cluster = PartCluster()
+    cluster.state.level = 7
+    cluster.ends("list", reason=f"result dropped: it is {why}")
+    assert code_of(cluster.last().reason) == code
+
+
+@pytest.mark.parametrize(("result", "starts"), [('{"files":[]}', True), ('{"files":[],"day":"mon"}', False)])
+def test_a_run_by_hand_with_its_element_needs_no_list_but_the_other_values_beside_it(result, starts):
+    cluster = PartCluster()
+    cluster.ends("list", result=result)
+    cluster.publishes()
+    cluster.do(RunJob(KEY, (("file", "x"),)))
+    assert (cluster.spec(cluster.running()[0]).problem == "") is starts
 
 
 def test_a_run_by_hand_needs_the_param_and_has_one_part_also_in_its_retry():
@@ -292,7 +308,7 @@ def test_a_disconnected_part_is_adopted_and_its_result_counts():
     assert (cluster.converts(), len(cluster.last().tries), cluster.publishes()) == (["a"], 1, converted("a"))
 
 
-def test_a_success_that_was_reported_late_is_not_repeated_and_its_missing_result_is_told():
+def test_a_success_that_was_reported_late_is_not_repeated_and_no_step_runs_without_its_result():
     cluster = PartCluster(lost_after_ms=0, guarantee=Guarantee.AT_MOST_ONCE)
     cluster.lists(["a"])
     (part,) = cluster.running()
@@ -300,31 +316,37 @@ def test_a_success_that_was_reported_late_is_not_repeated_and_its_missing_result
     cluster.do(ExpireSession(attempt_of(part).member, 1))
     assert refusal(cluster, finished(part)) == "stale_attempt"
     cluster.do(RetryFlow(cluster.flow))
-    assert cluster.missing() == "the result of convert lacks that of 1 part, such as 'a': it was reported too late"
-    assert cluster.publishes() == converted(None)
+    assert (cluster.converts(), code_of(cluster.last().reason), cluster.state.runs) == ([], "part_result_lost", {})
+    cluster.do(RunJob(KEY, again=cluster.last().id))
+    assert (cluster.converts(), cluster.missing(), cluster.publishes()) == (["a"], "", converted("a"))
 
 
-def test_the_dropped_result_of_a_part_is_told_even_after_a_retry():
+@pytest.mark.parametrize("level", [7, 8])
+def test_a_part_whose_result_is_dropped_fails_from_level_8_on(level):
     cluster = PartCluster()
+    cluster.state.level = level
     cluster.lists(ABC)
     cluster.do(finished(cluster.running()[0], reason="result dropped: it is not UTF-8 text"))
     cluster.converts("b")
     cluster.do(RetryFlow(cluster.flow))
-    cluster.converts()
-    assert cluster.missing().endswith("'a': it is not UTF-8 text")
-    assert cluster.publishes() == converted(None, "b", "c")
+    if level == 8:
+        assert (cluster.converts(), cluster.missing(), cluster.publishes()) == (["a", "b"], "", converted(*ABC))
+    else:
+        assert (cluster.converts(), "'a': it is not UTF-8 text" in cluster.missing()) == (["b"], True)
 
 
 @pytest.mark.parametrize(("length", "fits"), [(6_500, True), (6_538, False), (16_000, False)])
-def test_results_beyond_the_limit_of_the_flow_are_all_dropped(length, fits):
+def test_results_beyond_the_limit_of_the_flow_fail_the_run(length, fits):
     cluster = PartCluster()
     cluster.lists(list(range(40)))
     cluster.converts(["3"], made=lambda file: "x" * length)
     assert len(repr(cluster.last())) < RESULTS_PER_FLOW_BYTES_MAX + 40_000
     cluster.do(RetryFlow(cluster.flow))
     cluster.converts(made=lambda file: "x" * length)
-    assert cluster.missing().startswith("the result of convert was dropped") != fits
-    assert cluster.publishes() == (converted(*["x" * length] * 40) if fits else None)
+    if fits:
+        assert cluster.publishes() == converted(*["x" * length] * 40)
+    else:
+        assert (code_of(cluster.last().reason), cluster.state.runs) == ("result_too_much", {})
 
 
 @pytest.mark.parametrize("per_job", [0, 2])

@@ -1,4 +1,4 @@
-"""A step of a flow gets the results of the earlier steps, or is told why not."""
+"""A step of a flow gets the results of the earlier steps, or fails without a start."""
 
 from __future__ import annotations
 
@@ -11,21 +11,18 @@ from peercron.core.apply.flows import lifecycle, results
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.external_triggers import CallHook
 from peercron.core.commands.runs import Backfill, RetryFlow, RunJob
-from peercron.core.model.policies import Mode, Overlap
-from peercron.core.model.runs import AttemptState, Run
-from peercron.core.model.task_kinds import ClassTask
+from peercron.core.dropped_results import NO_DICT, RESULT_DROPPED
+from peercron.core.model.policies import Mode, Overlap, Retry
+from peercron.core.model.runs import AttemptState, Run, RunState
+from peercron.core.model.task_kinds import ClassTask, HttpTask
 from peercron.core.model.triggers import HookTrigger, ManualTrigger
-from peercron.core.names import ANY_RESULT, ANY_STEP, RESULTS_DROPPED, RESULTS_MISSING
+from peercron.core.queries.attempts.inputs import inputs_of
 from peercron.core.queries.flows.packed_flows import flows_of
 from peercron.core.queries.flows.step_results import (
-    GAPS_MAX,
-    REASONS_MAX,
     EarlierResults,
     earlier_results,
-    variables_for_python,
 )
 from peercron.core.reasons import words
-from peercron.core.run_notes import NO_DICT, RESULT_DROPPED
 from tests.core.builders import cluster, done, drop_unrepaired_flows, finished, job, only_run, place, put, run_row
 
 ROWS = '{"rows":5}'
@@ -60,10 +57,10 @@ def run_flow(state: ClusterState, rows: int = 5) -> str:
 
 
 def got(state: ClusterState) -> tuple[dict[str, Any], str]:
-    """Return the results that the running step gets, and what it is told about missing ones."""
-    found = earlier_results(state, running(state))
-    assert found is not None
-    return json.loads(found.as_json), found.variables().get(RESULTS_MISSING, "")
+    """Return the results that the running step gets, and why it must not start, without the advice."""
+    run = running(state)
+    inputs = inputs_of(state, run, run.definition)
+    return json.loads(inputs.results.as_json), inputs.problem.partition("; ")[0]
 
 
 @pytest.mark.parametrize("mode", [Mode.SINGLE, Mode.PARALLEL])
@@ -121,7 +118,7 @@ def test_a_first_step_that_is_repeated_alone_can_still_write_a_result() -> None:
 
 
 @pytest.mark.parametrize("alone", [True, False])
-def test_a_repeated_step_is_told_if_its_flow_is_no_longer_kept(alone: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_repeated_step_fails_if_its_flow_is_no_longer_kept(alone: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lifecycle, "FLOWS_KEPT_BYTES", 1)
     state = chain()
     run_id = run_flow(state)
@@ -131,33 +128,82 @@ def test_a_repeated_step_is_told_if_its_flow_is_no_longer_kept(alone: bool, monk
     assert got(state) == ({}, "the flow of the repeated run is no longer kept, and neither are its results")
 
 
-def test_a_step_that_is_run_by_hand_is_told_that_the_step_before_has_not_run() -> None:
+def test_a_step_by_hand_fails_if_a_step_before_it_leaves_a_result() -> None:
     state = chain()
     run_flow(state)
     done(state, RunJob("default/load"))
-    assert got(state) == ({}, "extract has not run in the flow of this run")
+    assert got(state) == ({}, "extract leaves a result, but has not run in this flow")
 
 
-def test_a_result_beyond_the_limit_of_the_flow_has_a_reason(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_step_by_hand_starts_if_the_steps_before_it_leave_no_results() -> None:
+    state = chain()
+    for _ in range(3):
+        end(state)
+    done(state, RunJob("default/publish"))
+    assert got(state) == ({}, "")
+
+
+def test_a_step_by_hand_also_needs_the_result_of_a_step_further_back() -> None:
+    state = chain()
+    end(state, result=ROWS), end(state), end(state)
+    done(state, RunJob("default/publish"))
+    assert got(state) == ({}, "extract leaves a result, but has not run in this flow")
+
+
+@pytest.mark.parametrize("level", [7, 8])
+@pytest.mark.parametrize("mode", [Mode.SINGLE, Mode.PARALLEL])
+def test_a_result_beyond_the_limit_of_the_flow_fails_its_step_from_level_8_on(
+    mode: Mode, level: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(results, "RESULTS_PER_FLOW_BYTES_MAX", len(ROWS))
     state = chain()
-    fits, too_much = end(state, result=ROWS), end(state, result=ROWS)
-    why = "dropped: the results of the flow would be longer than 10 characters"
-    (steps,) = state.flow_steps.values()
-    assert words(run_row(state, too_much).reason) == words(steps["default/load"].reason) == f"result {why}"
-    assert run_row(state, fits).reason == ""
-    assert got(state) == ({"extract": {"rows": 5}}, f"the result of load was {why}")
+    state.level = level
+    put(state, "load", trigger=ManualTrigger(), after=("default/extract",), mode=mode)
+    fits, too_much = [run_row(state, end(state, result=ROWS)) for _ in range(2)]
+    why = "the results of the flow would be longer than 10 characters"
+    assert (fits.reason, why in words(too_much.reason)) == ("", True)
+    if level == 8:
+        assert (too_much.state, state.runs) == (RunState.FAILED, {})
+    else:
+        assert got(state) == ({"extract": {"rows": 5}}, f"the result of load was dropped: {why}")
 
 
 @pytest.mark.parametrize("mode", [Mode.SINGLE, Mode.PARALLEL])
-def test_later_steps_are_told_why_a_node_has_dropped_a_result(mode: Mode) -> None:
+@pytest.mark.parametrize(
+    "report", [{"result_dropped": "it is not UTF-8 text"}, {"reason": "result dropped: it is not UTF-8 text"}]
+)
+def test_a_step_fails_without_a_retry_if_its_result_is_dropped(mode: Mode, report: dict[str, str]) -> None:
+    state = chain(mode=mode, retry=Retry(max=3))
+    run = run_row(state, end(state, **report))
+    assert (run.state, state.runs) == (RunState.FAILED, {})
+    assert "its result cannot reach the later steps: it is not UTF-8 text" in words(run.reason)
+
+
+@pytest.mark.parametrize("mode", [Mode.SINGLE, Mode.PARALLEL])
+def test_at_level_7_the_step_after_a_dropped_result_fails(mode: Mode) -> None:
     state = chain(mode=mode)
-    run_id = end(state, reason="result dropped: it is not UTF-8 text")
-    assert "result dropped: it is not UTF-8 text" in words(run_row(state, run_id).reason)
-    told = "the result of extract was dropped: it is not UTF-8 text"
-    assert got(state) == ({}, told)
-    end(state, reason=f"results missing: {told}")
-    assert got(state) == ({}, told), "a step that misses a result has not lost its own"
+    state.level = 7
+    assert run_row(state, end(state, reason="result dropped: it is not UTF-8 text")).state is RunState.SUCCEEDED
+    assert got(state) == ({}, "the result of extract was dropped: it is not UTF-8 text")
+
+
+@pytest.mark.parametrize("report", [{"result_dropped": "no JSON"}, {"reason": "result dropped: no JSON"}])
+def test_a_result_that_no_step_gets_may_be_dropped(report: dict[str, str]) -> None:
+    state = chain()
+    put(state, "publish", trigger=ManualTrigger(), after=("default/load",), task=HttpTask("POST", "http://localhost/"))
+    end(state)
+    run = run_row(state, end(state, **report))
+    assert (run.state, run.reason, got(state)[1]) == (RunState.SUCCEEDED, "", "")
+
+
+@pytest.mark.parametrize("result", ['{"a": "x\\u0000"}', '{"a-b": 1, "a.b": 2}'])
+@pytest.mark.parametrize("is_python", [False, True])
+def test_a_command_does_not_start_without_the_variable_of_a_value(result: str, is_python: bool) -> None:
+    state = chain()
+    if is_python:
+        put(state, "load", trigger=ManualTrigger(), after=("default/extract",), task=ClassTask("jobs:load"))
+    end(state, result=result)
+    assert got(state)[1].startswith("PEERCRON_FROM_EXTRACT_A") is not is_python
 
 
 def variables(found: dict[str, dict[str, Any]]) -> dict[str, str]:
@@ -167,7 +213,6 @@ def variables(found: dict[str, dict[str, Any]]) -> dict[str, str]:
 def test_only_plain_values_become_variables() -> None:
     values = {"text": "x y", "flag": True, "none": None, "share": 0.5, "list": [1], "map": {"k": 1}, "zero": "a\0b"}
     found = variables({"load-a": values})
-    assert "'zero' of load-a has a NUL character" in found.pop(RESULTS_MISSING)
     assert found == {
         "PEERCRON_FROM_LOAD_A_TEXT": "x y",
         "PEERCRON_FROM_LOAD_A_FLAG": "true",
@@ -181,26 +226,17 @@ def test_only_plain_values_become_variables() -> None:
     "found",
     [
         {"load": {"eu_rows": 1}, "load_eu": {"rows": 2}},
-        {"load-eu": {"rows": 1}, "load_eu": {"rows": 1}},
+        {"load-eu": {"rows": 1}, "load_eu": {"rows": 2}},
         {"load": {"eu.rows": 1, "EU-ROWS": 2}},
     ],
 )
 def test_values_that_would_share_a_variable_do_not_get_it(found: dict[str, dict[str, Any]]) -> None:
     given = variables(found | {"other": {"rows": 3}})
-    told = given.pop(RESULTS_MISSING)
     assert given == {"PEERCRON_FROM_OTHER_ROWS": "3"}
-    assert told.startswith("PEERCRON_FROM_LOAD_EU_ROWS is not set")
-    assert all(f"{name!r} of {step}" in told for step, values in found.items() for name in values)
-
-
-def test_the_text_about_missing_results_is_bounded() -> None:
-    told = variables({"load": {f"{n}{'k' * 900}": "\0" for n in range(REASONS_MAX + 7)}})[RESULTS_MISSING]
-    assert told.endswith("; and 7 more")
-    assert len(told) < 4_000
 
 
 @pytest.mark.parametrize("is_kept", [True, False])
-def test_a_backfill_that_does_not_repeat_an_old_success_has_its_result_or_says_so(is_kept: bool) -> None:
+def test_a_backfill_that_does_not_repeat_an_old_success_has_its_result_or_fails(is_kept: bool) -> None:
     state = chain()
     run_flow(state)
     done(state, Backfill("default/extract", (1,)))
@@ -223,7 +259,7 @@ def test_a_run_that_found_its_success_does_not_hide_that_its_job_leaves_results(
     done(state, Backfill("default/extract", (1,), judged_index=state.index))
     end(state, AttemptState.FAILED)
     done(state, RunJob("default/load"))
-    assert got(state) == ({}, "extract has not run in the flow of this run")
+    assert got(state) == ({}, "extract leaves a result, but has not run in this flow")
 
 
 @pytest.mark.parametrize("is_kept", [True, False])
@@ -253,21 +289,16 @@ def test_the_retry_of_a_skipped_step_has_the_params_of_its_flow(first: str) -> N
     assert (running(state).flow, running(state).params) == (flow.id, flow.params)
 
 
-def gaps(state: ClusterState) -> dict[str, list[str]]:
-    """Return the steps whose results the running step is told to have lost, by kind."""
-    run = running(state)
-    told = json.loads(variables_for_python(state, run, earlier_results(state, run)).get(RESULTS_DROPPED, "{}"))
-    return {kind: list(named) for kind, named in told.items()}
-
-
-def test_a_script_neither_gets_nor_misses_a_value_that_is_no_object() -> None:
+@pytest.mark.parametrize("is_python", [False, True])
+def test_only_python_gets_or_misses_a_value_that_is_no_object(is_python: bool) -> None:
     state = chain()
+    if is_python:
+        put(state, "publish", trigger=ManualTrigger(), after=("default/load",), task=ClassTask("jobs:publish"))
     end(state, result="[1]")
-    end(state, reason=RESULT_DROPPED + NO_DICT + "it is too long")
     found = earlier_results(state, running(state))
-    assert found is not None
     assert (got(state), found.variables(), found.as_json_for_python) == (({}, ""), {}, '{"extract":[1]}')
-    assert gaps(state) == {"values": ["load"]}
+    run = run_row(state, end(state, result_dropped=NO_DICT + "it is too long"))
+    assert run.state is (RunState.FAILED if is_python else RunState.SUCCEEDED)
 
 
 @pytest.mark.parametrize("level", [6, 7])
@@ -277,20 +308,7 @@ def test_a_step_by_hand_misses_only_an_object_from_level_7_on(level: int) -> Non
     for _ in range(3):
         end(state, result="5")
     done(state, RunJob("default/publish"))
-    assert (bool(got(state)[1]), gaps(state)) == (level == 6, {})
-
-
-def test_many_lost_results_are_told_within_a_limit() -> None:
-    found = EarlierResults("default")
-    for n in range(2 * GAPS_MAX):
-        found.note_loss(f"default/step-{n}", "why" * 1_000)
-    assert list(found.gaps()["objects"])[GAPS_MAX - 1 :] == [f"step-{GAPS_MAX - 1}", ANY_STEP]
-
-
-def test_a_python_step_is_asked_for_any_value() -> None:
-    state = chain(task=ClassTask("jobs:extract"))
-    run = running(state)
-    assert ANY_RESULT in variables_for_python(state, run, earlier_results(state, run))
+    assert (bool(earlier_results(state, running(state)).missing), got(state)[1]) == (level == 6, "")
 
 
 def test_a_step_gets_no_result_of_another_flow_of_its_millisecond() -> None:
@@ -306,10 +324,14 @@ def test_a_step_gets_no_result_of_another_flow_of_its_millisecond() -> None:
     assert earlier_results(state, ship).found == {"default/split": '{"order":0}'}
 
 
-@pytest.mark.parametrize("reason", ["", "result dropped: no JSON"])
-def test_a_step_is_told_of_a_result_that_a_retry_alone_has_lost(reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("level", [7, 8])
+@pytest.mark.parametrize("reason", ["", RESULT_DROPPED + "no JSON"])
+def test_no_step_starts_without_a_result_that_a_retry_alone_has_lost(
+    reason: str, level: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("peercron.core.apply.flows.results.RESULTS_PER_FLOW_BYTES_MAX", 5)
     state = cluster("n1")
+    state.level = level
     put(state, "split", trigger=HookTrigger())
     put(state, "ship", trigger=ManualTrigger(), after=("default/split",))
     flow = done(state, CallHook("default/split")).value
@@ -317,4 +339,4 @@ def test_a_step_is_told_of_a_result_that_a_retry_alone_has_lost(reason: str, mon
     done(state, RunJob("default/split", again=flow, alone=True))
     done(state, finished(only_run(state, "split"), result="" if reason else '{"order":1}', reason=reason))
     done(state, RetryFlow(flow))
-    assert "split" in earlier_results(state, only_run(state, "ship")).gaps().get("objects", {})
+    assert running(state).job_key == "default/split" if level == 8 and reason else "of split" in got(state)[1]

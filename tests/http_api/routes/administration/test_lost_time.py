@@ -193,7 +193,7 @@ async def test_a_success_from_before_the_snapshot_does_not_count_for_its_repetit
 
 @pytest.mark.parametrize("was_live", [False, True])
 @pytest.mark.parametrize("before", [("a",), ("a", "b")], ids=["step", "join"])
-async def test_a_step_is_told_that_it_lacks_the_result_of_a_success(site: Site, before, was_live: bool) -> None:
+async def test_a_step_knows_that_it_lacks_the_result_of_a_success(site: Site, before, was_live: bool) -> None:
     for name in before:
         await hourly(site, name)
     await step(site, "next", *before)
@@ -203,7 +203,7 @@ async def test_a_step_is_told_that_it_lacks_the_result_of_a_success(site: Site, 
     await restore(site, file)
     work(site, 1.2, hanging=("next",))
     (run,) = site.node.state.runs.values()
-    told = earlier_results(site.node.state, run).variables().get("PEERCRON_RESULTS_MISSING", "")
+    told = "; ".join(earlier_results(site.node.state, run).gaps.values())
     assert [name for name in before if f"{name} had already succeeded" in told] == [*before]
 
 
