@@ -29,7 +29,7 @@ PROCESS_COUNT_S = 5.0
 #: grows if measuring would take more than the fraction MEMORY_COUNT_SHARE of the shepherd's time.
 MEMORY_COUNT_S = 0.1
 MEMORY_COUNT_SHARE = 0.05
-#: When a command has exited, its other processes have this long to exit by themselves.
+#: With `background` = "kill" or "keep", the processes that outlive a command have this long to exit by themselves.
 LEFT_BEHIND_S = 0.1
 #: When an attempt ends, the guardian keeps its shepherd for a later attempt. It keeps at most IDLE_SHEPHERDS_MAX idle
 #: shepherds, and ends each one that has been idle for IDLE_SHEPHERD_S.
@@ -37,9 +37,9 @@ IDLE_SHEPHERDS_MAX = 32
 IDLE_SHEPHERD_S = 2.0
 #: If a command ends within this time, the guardian gets one report of its start and end instead of two.
 START_REPORT_S = 0.02
-#: Maximum number of ended attempts whose background processes (`background = "keep"`) are still alive.
+#: If this many ended attempts still have processes, the node starts no further attempt of the jobs that leave some.
 BACKGROUND_MAX = 512
-#: If a command leaves processes behind, the result of the attempt names at most this many of them.
+#: A text about processes or threads names at most this many of them.
 PROCESS_NAMES_MAX = 5
 #: `kill_descendants` sends KILL in at most this many rounds. Each round kills the processes that were forked during the
 #: previous round.

@@ -78,6 +78,29 @@ def name_of(process: Process) -> str:
         return "?"
 
 
+def session_of(pid: int) -> int:
+    """Return the id of a process's session, also of a zombie. 0: the process is gone."""
+    try:
+        return os.getsid(pid)
+    except OSError:
+        return 0
+
+
+def exited_child() -> int:
+    """Return the pid of a child that has exited, without reaping it, or 0. Raises ChildProcessError without a child."""
+    found = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    return found.si_pid if found else 0
+
+
+def oom_kill_count() -> int:
+    """Return how many processes the kernel has killed for lack of memory since the boot. 0: it does not say."""
+    try:
+        with open("/proc/vmstat", "rb") as file:
+            return int(file.read().partition(b"\noom_kill ")[2].partition(b"\n")[0])
+    except (OSError, ValueError):
+        return 0
+
+
 def process_table() -> dict[int, Process]:
     """Return all processes of the host that this process may see, by pid."""
     found = (find_process(int(name)) for name in os.listdir("/proc") if name.isdigit())

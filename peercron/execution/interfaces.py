@@ -135,6 +135,8 @@ class Executor(Protocol):
 
     #: Called with (run id, token) when an attempt begins to wait for `release`.
     on_ready: Callable[[str, int], None]
+    #: Called with (run id, token, names of processes) when an attempt waits for others than before.
+    on_wait: Callable[[str, int, str], None]
 
     async def start(self) -> None: ...
     def launch(self, spec: AttemptSpec, lost_after_s: float = 0.0) -> None: ...

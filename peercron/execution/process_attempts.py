@@ -10,6 +10,7 @@ import asyncio
 import logging
 import math
 from base64 import b64encode
+from binascii import crc32
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
@@ -20,7 +21,7 @@ from urllib.parse import quote
 from peercron.clock import Clock
 from peercron.core.limits import PROCESSES_MAX_MAX
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import Background, ClassTask, CommandTask, name_of_copy
+from peercron.core.model.task_kinds import WAIT_OF_OLD_IMPORTS, Background, ClassTask, CommandTask, is_valid_script_name
 from peercron.execution import reasons
 from peercron.execution.constants import CONTAINER_PROCESSES_MAX, LINE_BYTES_MAX, MEASURE_WAIT_S, PROCESSES_MAX
 from peercron.execution.guardian.protocol import Holds, Launch, encode
@@ -29,7 +30,8 @@ from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionC
 from peercron.execution.job_classes.process_pool import ClassProcessPool
 from peercron.execution.secrets.launch_references import add_references
 from peercron.first_use import dataclass
-from peercron.system.shell.background import Detached, detached_work, is_awaited, on_this_host, without_needless_wait
+from peercron.system.shell.inner_shells import flaw_of_inner_shells
+from peercron.system.shell.redirections import BASH, misreads_redirection
 
 log = logging.getLogger(__name__)
 
@@ -107,6 +109,8 @@ class CommandAttempts:
         #: Variables for every attempt. PEERCRON_CACERT lets `peercron` and the Python client trust the node's HTTPS
         #: address.
         self._variables = {"PEERCRON_CACERT": str(config.ca.resolve())} if config.ca else {}
+        #: Gets the names of the processes that have outlived the command of an attempt, which waits for them.
+        self.on_wait: Callable[[AttemptSpec, str], None] = lambda _spec, _names: None
         #: Returns the environment that stands in for that of the node, or None.
         self.environment: Callable[[], Mapping[str, str] | None] = lambda: None
 
@@ -120,7 +124,9 @@ class CommandAttempts:
         else:
             message = {"do": "launch", "launch": launch}
         attempt = self._running[key] = _RunningAttempt(spec, message, lost_after_s=lost_after_s)
-        if len(encode(message)) > LINE_BYTES_MAX:
+        if isinstance(task, CommandTask) and (flaw := _flaw_on_this_host(task)):
+            self._end(key, AttemptState.FAILED, f"cannot start: {flaw}")
+        elif len(encode(message)) > LINE_BYTES_MAX:
             self._end(key, AttemptState.FAILED, f"the task is larger than {LINE_BYTES_MAX} bytes")
         else:
             self._send_launch(attempt)
@@ -262,6 +268,8 @@ class CommandAttempts:
         elif message["is"] == "measured":
             attempt.has_filled_disk = message["has_filled_disk"]
             self._measured.set()
+        elif message["is"] == "waits_for":
+            self.on_wait(attempt.spec, message["names"])
         elif message["is"] == "held":
             self._on_prepared(attempt.spec)
         elif message["is"] == "ended":  # other kinds are ignored: a newer guardian may send unknown ones
@@ -298,8 +306,8 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
     command = task if isinstance(task, CommandTask) else CommandTask()
     launch = Launch(
         key=key,
-        argv=list(command.argv),
-        shell=command.shell,
+        argv=[each.removesuffix(WAIT_OF_OLD_IMPORTS) for each in command.argv],
+        shell=command.shell.removesuffix(WAIT_OF_OLD_IMPORTS),
         env=[[entry.name, entry.source.value, entry.value] for entry in task.env],
         cwd=task.cwd,
         user=command.user,
@@ -323,9 +331,11 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
         launch["input"] = b64encode(spec.payload).decode()
     if command.script:
         launch["script"] = command.script
-        launch["script_name"] = name_of_copy(command.script_name, spec.job_key)
-    if command.background is not Background.KEEP and command.container is None:
-        _add_wait(launch, command)
+        launch["script_name"] = _name_of_copy(command.script_name, spec.job_key)
+    if command.background is Background.KILL:
+        launch["kills_background"] = True
+    if _needs_bash_as_shell(command):
+        launch["variables"]["SHELL"] = BASH
     if command.container is not None:
         # The engine limits the container. The limits of a launch would count its clients and helpers.
         limits = {"memory": launch.pop("memory"), "processes": spec.processes_max or CONTAINER_PROCESSES_MAX}
@@ -340,12 +350,26 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
     return launch
 
 
-def _add_wait(launch: Launch, command: CommandTask) -> None:
-    """Let the attempt wait for the work that its command ends by putting into the background."""
-    shell = launch["shell"] = without_needless_wait(command.shell, on_this_host)
-    detached = detached_work(shell=shell, argv=command.argv, script=command.script, resolve=on_this_host)
-    if is_awaited(detached, is_script=bool(command.script)):
-        launch["waits_for"] = "all" if detached is Detached.SETSID else "session"
+def _needs_bash_as_shell(command: CommandTask) -> bool:
+    """Return whether the program in SHELL would misread an `&>` of the command. `flock -c` starts that program."""
+    if not any("&>" in text for text in (command.shell, command.script, *command.argv)):
+        return False
+    return misreads_redirection(next((each.value for each in command.env if each.name == "SHELL"), "sh"))
+
+
+def _flaw_on_this_host(task: CommandTask) -> str:
+    """Return why a stored job would lose work here, or "". A new one is refused when it is defined."""
+    flaw = flaw_of_inner_shells(task)
+    return flaw if flaw and (task.container or misreads_redirection()) else ""
+
+
+def _name_of_copy(script_name: str, job_key: str) -> str:
+    """Return the name of a script's copy.
+
+    Scripts name their locks after it, so it differs between jobs. It is not the job's name, or `pgrep -f NAME` in the
+    script would find the script itself.
+    """
+    return script_name if is_valid_script_name(script_name) else f"job-{crc32(job_key.encode()):08x}"
 
 
 def _result(spec: AttemptSpec, message: dict[str, Any]) -> AttemptResult:

@@ -5,11 +5,11 @@
 
 from __future__ import annotations
 
+import signal
 from typing import Final
 
-from peercron.core.run_notes import ENDED_PROCESSES, KEPT_FILES, noted
+from peercron.core.run_notes import noted
 from peercron.execution.constants import PROCESS_NAMES_MAX, REASON_CHARS_MAX
-from peercron.system.shell.scripts import FOLDER_IN_MEMORY
 
 APPLICATION_ENDED: Final = "its process of the application ended"
 APPLICATION_STOPPED: Final = "the application was stopped"
@@ -23,6 +23,7 @@ NODE_DIED: Final = "the node died"
 NODE_STOPPED: Final = "the node was stopped"
 NODE_STOPPING: Final = "the node is stopping"
 SUPERVISOR_KILLED: Final = "the peercron process that supervised the attempt was killed"
+HOST_LACKED_MEMORY: Final = "killed by signal SIGKILL: a process of the container, because the host lacked memory"
 RUNNER_DIED: Final = "the peercron process that ran the container died"
 #: Do not reword this text. The node looks for it in the reports of its guardian, which may be of a newer release.
 NO_LEASE: Final = "the node has no lease"
@@ -30,10 +31,6 @@ NO_LEASE: Final = "the node has no lease"
 
 def too_much_memory(limit: int) -> str:
     return f"needed more than {limit / (1 << 20):,.0f} MiB of memory (memory_max)"
-
-
-def killed_for_memory(limit: int) -> str:
-    return f"processes that outlived the command {too_much_memory(limit)}, and were killed"
 
 
 def too_many_processes(count: int, limit: int) -> str:
@@ -44,37 +41,31 @@ def not_started(reason: str) -> str:
     return f"not started: {reason}"
 
 
-def ended_background(names: list[str]) -> str:
-    return f'{ENDED_PROCESSES}{_processes(names)} that outlived the command (background = "keep" prevents this)'
+def exit_text(code: int) -> str:
+    """Return how a process has ended. A negative code is a signal."""
+    if code >= 0:
+        return f"exit code {code}"
+    try:
+        return f"killed by signal {signal.Signals(-code).name}"
+    except ValueError:  # most real-time signals have no name
+        return f"killed by signal {-code}"
 
 
-def ended_late_writers(names: list[str]) -> str:
-    return f"{ENDED_PROCESSES}{_processes(names)} that outlived the command until its timeout or a stop"
+def failed_in_background(name: str, code: int) -> str:
+    return f"{exit_text(code)}: {process_names([name])} failed in the background"
 
 
-def kept_background(names: list[str]) -> str:
-    return f"{_processes(names)} went on in the background when the command exited"
-
-
-def lost_exit_code(code: int) -> str:
-    """Return the note on work that has failed in the background. A negative code is a signal."""
-    how = f"exit code {code}" if code > 0 else f"signal {-code}"
-    return f"the work in the background ended with {how}, which the shell ignores; run it in the foreground"
-
-
-def kept_files(folder: str) -> str:
-    return KEPT_FILES + folder + " (in memory, at most until a reboot)" * folder.startswith(FOLDER_IN_MEMORY)
-
-
-def _processes(names: list[str]) -> str:
-    """Return a text like "3 processes (sleep, nginx, …)"."""
-    different = list(dict.fromkeys(names))
-    listed = ", ".join(different[:PROCESS_NAMES_MAX]) + ", …" * (len(different) > PROCESS_NAMES_MAX)
-    return f"{len(names)} process{'es' * (len(names) != 1)} ({listed})"
+def process_names(names: list[str]) -> str:
+    """Return a text like "nginx, sleep, …". A process can put any byte into its name."""
+    different = sorted({"".join(each if each.isprintable() else "?" for each in name) for name in names})
+    return ", ".join(different[:PROCESS_NAMES_MAX]) + ", …" * (len(different) > PROCESS_NAMES_MAX)
 
 
 def too_many_in_background(limit: int) -> str:
-    return f"the node already has {limit} attempts that left processes in the background"
+    return (
+        f"the node already has {limit} attempts that left processes in the background; "
+        'end those, and give their job background = "kill"'
+    )
 
 
 def no_engine(programs: tuple[str, ...]) -> str:

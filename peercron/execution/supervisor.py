@@ -38,7 +38,6 @@ from peercron.execution.outputs.syncer import OutputSyncer
 from peercron.execution.outputs.unwritten_outputs import text_in_place_of_file
 from peercron.execution.process_attempts import CommandAttempts, file_stem
 from peercron.execution.stopped_calls import after_stop
-from peercron.execution.task_notes import with_task_notes
 from peercron.system.host.file_status import is_file
 from peercron.system.telemetry.job_lines import Origin
 from peercron.system.text.decoding import without_surrogates
@@ -121,6 +120,8 @@ class Supervisor:
         self._ready: dict[tuple[str, int], AttemptSpec] = {}
         #: Set by the node. Called in the event loop with (run id, token) when an attempt begins to wait for `release`.
         self.on_ready: Callable[[str, int], None] = lambda _run_id, _token: None
+        self.on_wait: Callable[[str, int, str], None] = lambda _run_id, _token, _names: None
+        self._commands.on_wait = lambda spec, names: self.on_wait(spec.run_id, spec.token, names)
         self._attempt_ended = asyncio.Event()
         self._outlives_node = config.guardian_outlives_node
         self._adopted: set[tuple[str, int]] = set()
@@ -540,7 +541,6 @@ class Supervisor:
         spec = self._running.pop(key)
         if self._closing:
             result = after_stop(spec, result)
-        result = with_task_notes(spec, result)
         if self._forwarder is not None:
             self._forwarder.end(_output_name(*key))
         if self.application is not None:

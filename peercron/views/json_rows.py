@@ -12,7 +12,7 @@ from peercron.core.model.members import Member
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES, Attempt, LedgerEntry, Run, RunState
 from peercron.core.placement.modes.turns import turn_order
-from peercron.core.placement.shard_actions import shard_id
+from peercron.core.placement.shard_actions import live_shards, shard_id
 from peercron.core.queries.attempts.uncertain_attempts import disconnected_on, is_disconnected
 from peercron.core.queries.flows.elements import element_of
 from peercron.core.queries.flows.packed_flows import flow_of_slot
@@ -260,7 +260,17 @@ def job_view(state: ClusterState, job: Job, definition: jobs_api.JobDefinition) 
         "running": sum(run.state is RunState.RUNNING for run in live),
         "queued": sum(run.state is RunState.QUEUED for run in live),
         "last": ledger_view(state, last) if last else None,
+        **_wait_view(state, live),
     }
+
+
+def _wait_view(state: ClusterState, live: list[Run]) -> jobs_api.JobDetails:
+    """Return the processes that the oldest such run waits for."""
+    for run in live:
+        for each in live_shards(state, run) if run.shards else (run,):
+            if (attempt := each.live_attempt) is not None and attempt.waits_for:
+                return {"waits_for": attempt.waits_for}
+    return {}
 
 
 def upcoming_slot(state: ClusterState, job: Job) -> int | None:

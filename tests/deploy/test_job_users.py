@@ -160,11 +160,11 @@ def test_no_failure_leaves_a_process_of_a_named_user(system, tmp_path):
         assert "cannot enter the working directory /none" in run_once(host, "true", f"{as_root} --cwd /none")
         run_once(host, "(sleep 1; touch /tmp/late) &", as_root)
         host.run("test -e /tmp/late")
-        run_once(host, "sleep 1003 & true", as_root)
-        host.run("! pgrep -fx 'sleep 1003' && peercron run list --job once -o json | grep 'outlived the command'")
-        delivery = "cp /bin/sleep /tmp/exim4; /tmp/exim4 1004 & until pgrep -x exim4; do sleep .1; done"
-        run_once(host, delivery, as_root)  # as Exim delivers a mail
-        host.run("pgrep -x exim4")
+        assert "sh failed in the background" in run_once(host, "(sleep 1; exit 3) &", as_root)
+        run_once(host, "sleep 1003 & true", f"{as_root} --background kill")
+        host.run("! pgrep -fx 'sleep 1003'")
+        run_once(host, "setsid -f sleep 1004", as_root)
+        host.run("pgrep -fx 'sleep 1004'")
         run_once(host, "(while echo on; do sleep .1; date +%N >> /tmp/on; done) &", f"{as_root} --background keep")
         host.run("systemctl restart peercron && rm /tmp/on")
         host.wait_for("test $(wc -l < /tmp/on) -gt 3")

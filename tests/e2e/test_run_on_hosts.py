@@ -212,25 +212,26 @@ def test_a_host_that_is_left_out_is_named(fleet):
     assert (result.exit_code, "w3: left out: " in result.stderr) == (5, True)
 
 
-def test_a_script_has_its_name_on_a_worker_and_its_files_are_named(fleet, tmp_path):
-    (script := tmp_path / "dump.sh").write_text('basename "$0" > "$(dirname "$0")/name"\n')
+def test_a_script_has_its_name_on_a_worker_and_its_files_stay(fleet, tmp_path):
+    (script := tmp_path / "dump.sh").write_text('basename "$0" > "$(dirname "$0")/name"; dirname "$0"\n')
     once = peercron(fleet, *ON_WEB, "--where", 'name == "w1"', "--script", str(script))
     assert "note: script: line 1 looks for files beside" in once.stderr
-    peercron(fleet, "job", "add", "dump", "--script", str(script))
-    followed = peercron(fleet, "job", "run", "dump", "--follow")
-    run_id = followed.stderr.rpartition(": the files beside")[0].split()[-3]
-    assert peercron(fleet, "run", "show", run_id).stdout.count("kept for now in ") == 1
-    fleet.request("DELETE", "/v1/jobs/dump")
-    for result in (once, followed):
-        folder = result.stderr.split("kept for now in ")[1].split()[0]
-        assert Path(folder, "bin/name").read_text() == "dump.sh\n"
-        shutil.rmtree(folder)
+    (folder,) = [Path(word) for word in once.stdout.split() if "/peercron-run-" in word]
+    assert (folder / "name").read_text() == "dump.sh\n"
+    shutil.rmtree(folder.parent)
 
 
-def test_a_run_that_succeeds_says_that_its_other_processes_were_ended(fleet, tmp_path):
-    (script := tmp_path / "late.sh").write_text("sleep 600 &\n")
-    once = peercron(fleet, *ON_WEB, "--where", 'name == "w1"', "--script", str(script))
-    peercron(fleet, "job", "add", "late", "--script", str(script))
-    followed = peercron(fleet, "job", "run", "late", "--follow")
-    fleet.request("DELETE", "/v1/jobs/late")
-    assert ["the node ended 1 process" in result.stderr for result in (once, followed)] == [True, True]
+@pytest.mark.parametrize("place", [(), ("--workers", "web")], ids=["member", "worker"])
+def test_list_and_explain_name_what_a_run_waits_for(fleet, tmp_path, place):
+    os.mkfifo(go := tmp_path / "go")
+    peercron(fleet, "job", "add", "late", *place, "--shell", f"cat {go} &")
+    try:
+        peercron(fleet, "job", "run", "late")
+        wait_for(lambda: "waits for cat" in peercron(fleet, "job", "list").stdout, "the list to name the process")
+        explained = " ".join(peercron(fleet, "job", "explain", "late").stdout.split())
+        assert "its command has exited, and it waits for cat" in explained
+        go.write_text("")
+        last = wait_for(lambda: fleet.request("GET", "/v1/jobs/late")["last"], "the end of the run")
+        assert (last["outcome"], last["reason"]) == ("succeeded", "")
+    finally:
+        fleet.request("DELETE", "/v1/jobs/late")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
+import subprocess
 import sys
 import threading
 from pathlib import Path
@@ -152,3 +153,8 @@ class CountRows(Job):
 class ReturnsAnObject(Job):
     def run(self, ctx: Any) -> dict[str, object]:
         return {"rows": object()}
+
+
+class LeavesProcess(Job):
+    def run(self, ctx: Any) -> None:
+        subprocess.Popen(["sh", "-c", os.environ["LINE"]])

@@ -40,7 +40,6 @@ REPORT = {
     "code": None,
     "output_tail": "t",
     "output_lost": "",
-    "left_behind": "",
     "never_started": False,
     "result": "",
     "result_dropped": "",
@@ -83,8 +82,8 @@ def attempt(forced_end: ForcedEnd | None = None, **order: object) -> Attempt:
         ({"status": 256, "why": "no class", "absent": True}, None, "refused", "no class", 1),
         ({"status": 9, "why": "lease"}, ForcedEnd(9.5, CANCELLED, "stop"), "cancelled", "stop", None),
         ({"status": None, "ended_at": math.inf}, ForcedEnd(9.0, CANCELLED, "stop"), "cancelled", "stop", None),
-        ({"left_behind": "1 ended"}, None, "succeeded", "1 ended", 0),
-        ({"left_behind": "1 ended"}, ForcedEnd(9.0, CANCELLED, "stop"), "cancelled", "stop", 0),
+        ({"container_stays": "may be left"}, None, "succeeded", "", 0),
+        ({"container_stays": "may be left", "status": 256}, None, "failed", "exit code 1; may be left", 1),
         ({"output_lost": "full"}, None, "succeeded", "output lost: full", 0),
         ({"output_lost": "full", "status": 256}, None, "failed", "exit code 1; output lost: full", 1),
         ({"result_dropped": "no JSON"}, None, "succeeded", "", 0),
@@ -194,7 +193,7 @@ def test_a_shepherd_uses_the_attempt_s_own_deadline_instead_of_the_lease(shepher
 def test_the_end_of_the_lease_does_not_change_the_result_of_a_command_that_has_exited(
     shepherd: Shepherd, status: int | None, why: str
 ) -> None:
-    shepherd._tree.status = status
+    shepherd._tree.end.own_status, shepherd._tree.end.ended_at = status, 0.0
     shepherd._context.lease.set(stop_at=0.0, kill_at=0.0)
     shepherd._enforce_deadlines()
     assert shepherd._attempt.end.reason == why

@@ -1,4 +1,4 @@
-"""No process of a command outlives the attempt, however it tries to escape, unless `background` is "keep"."""
+"""No process outlives a stop, or a command with `background = "kill"`, however it tries to escape."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.task_kinds import Background, CommandTask
 from peercron.execution.host_processes import Process
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
@@ -46,7 +46,7 @@ async def test_a_stop_reaches_the_whole_tree(node: Harness, way: str) -> None:
 @pytest.mark.parametrize("way", ESCAPES)
 async def test_processes_that_a_command_leaves_behind_are_ended(node: Harness, way: str) -> None:
     leave = ESCAPES[way].removesuffix("sleep 60") + "while ! test -s away; do sleep 0.02; done; exit 4"
-    key = node.launch(leave, kill_grace_ms=300)
+    key = node.launch(CommandTask(shell=leave, cwd=str(node.folder), background=Background.KILL), kill_grace_ms=300)
     await until(lambda: (node.folder / "away").exists() and (node.folder / "away").read_text().endswith("\n"))
     away = int((node.folder / "away").read_text())
     result = await node.result(key)

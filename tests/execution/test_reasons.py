@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.execution.reasons import kept_background
+from peercron.execution.reasons import process_names
 
 
 @pytest.mark.parametrize(
     ("names", "text"),
     [
-        (["a"], "1 process (a)"),
-        (["a", "b", "a"], "3 processes (a, b)"),
-        (list("abcde"), "5 processes (a, b, c, d, e)"),
-        (list("abcdef"), "6 processes (a, b, c, d, e, …)"),
+        (["b", "a", "b"], "a, b"),
+        (["a\x1b\n"], "a??"),
+        (list("abcde"), "a, b, c, d, e"),
+        (list("abcdef"), "a, b, c, d, e, …"),
     ],
 )
 def test_a_reason_names_the_first_five_programs(names: list[str], text: str) -> None:
-    assert kept_background(names) == f"{text} went on in the background when the command exited"
+    assert process_names(names) == text

@@ -228,7 +228,7 @@ LIMITS: dict[str, int | str] = {
     "longest `timeout`": f"{limits.TIMEOUT_MS_MAX // 86_400_000} days",
     "attempts of one run; the run ends with the last one": limits.ATTEMPTS_MAX,
     "attempts at a time on one node (`runs_max`); further ones wait or go to other nodes": limits.NODE_RUNS_MAX,
-    'ended attempts on one node whose processes still run (`background = "keep"`)': execution_limits.BACKGROUND_MAX,
+    "ended attempts on one node whose processes live on": execution_limits.BACKGROUND_MAX,
     'unfinished runs of one job with `overlap = "allow"`; further ones are skipped': limits.LIVE_RUNS_PER_JOB_MAX,
     'waiting slots with `overlap = "queue_all"`; further ones are skipped': limits.QUEUED_SLOTS_MAX,
     "size of a task: its `shell`, `script` or `command` with its variables, or an HTTP body with its headers": (

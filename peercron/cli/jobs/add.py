@@ -146,7 +146,7 @@ class _CommonOptionsFirst(click.Command):
 @click.option(
     "--background",
     metavar="WORD",
-    help="What happens to processes that still run when the command exits: kill or keep.  [default: kill]",
+    help="What happens to processes that outlive the command: wait, kill or keep.  [default: wait]",
 )
 @click.option(
     "--overlap",

@@ -108,9 +108,7 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
         Column("SCHEDULE", lambda row: _schedule(row, options)),
         Column("NEXT", lambda row: _next(row, options), priority=1, min_words=2),
         Column("LAST", lambda row: _last(row, options), min_words=1),
-        Column(
-            "STATE", lambda row: "paused" if row["paused"] else "running" if row["running"] else "active", priority=2
-        ),
+        Column("STATE", _state, priority=2),
         Column("MODE", lambda row: row["mode"], priority=3),
         Column("NODES", lambda row: ",".join(row.get("nodes", ())) or "any", wide=True),
         Column("OVERLAP", lambda row: row.get("overlap", "–"), wide=True),
@@ -167,6 +165,12 @@ def _next(row: JobView, options: Options) -> str:
     if row["paused"] and row["next"] is None and terminal_width(options):  # the column STATE may be dropped
         return "paused"
     return format_instant(row["next"], options)
+
+
+def _state(row: JobView) -> str:
+    if names := row.get("waits_for"):
+        return f"{'paused, ' * row['paused']}waits for {names}"
+    return "paused" if row["paused"] else "running" if row["running"] else "active"
 
 
 def _last(row: JobView, options: Options) -> str:

@@ -136,6 +136,8 @@ class AttemptStarted(Command):
     lost_after_ms: int = since(4, default=0)
     #: With at_most_once, a start is first reported in advance. True: it has really happened, which a rate must know.
     is_running: bool = since(6, default=False)
+    #: In a later report of a started attempt: the new value of `Attempt.waits_for`. Then the other facts do not count.
+    waits_for: str = since(8, default="")
 
 
 @command("extend_attempt", since=4)

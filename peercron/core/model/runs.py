@@ -82,6 +82,8 @@ class Attempt:
     #: In a run with many shards: `output_tail` was reported empty, and not dropped.
     #: See `queries.attempts.written_outputs`.
     had_no_tail: bool = since(6, default=False)
+    #: The names of the processes that have outlived the command, and that the live attempt waits for.
+    waits_for: str = since(8, default="")
 
 
 @as_struct

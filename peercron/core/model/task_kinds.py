@@ -99,11 +99,18 @@ class HeaderReference:
     reference: Reference
 
 
+@values_since(end=8)
 class Background(StrEnum):
-    """The policy for processes that a command leaves behind when it exits."""
+    """The policy for processes that outlive a command. The word in jobs.toml is the name, not the stored value."""
 
-    KILL = "kill"
+    #: The default. Releases before level 8 killed by default, and stored an explicit "kill" in the same way.
+    WAIT = "kill"
     KEEP = "keep"
+    KILL = "end"
+
+
+#: Stored lines from `crontab import` end with this. A node runs them without it, because `wait` hides a failure.
+WAIT_OF_OLD_IMPORTS: Final = "\ncode=$?; wait; exit $code"
 
 
 @tagged("command", since=1)
@@ -118,14 +125,14 @@ class CommandTask:
     user: str = ""
     #: Memory that all processes of an attempt may use together, in bytes. 0: no limit.
     memory_max_bytes: int = since(3, default=0)
-    background: Background = since(3, default=Background.KILL)
-    #: With a container, `argv`, `shell`, `cwd`, `user` and `background` are not set.
+    background: Background = since(3, default=Background.WAIT)
+    #: With a container, `argv`, `shell`, `cwd` and `user` are not set, and `background` is not KEEP.
     container: Container | None = since(4, default=None)
     #: A dotenv file with further variables. `env` overrides them.
     env_file: Reference | None = since(4, default=None)
     #: The text of a program, which the interpreter in its `#!` line runs.
     script: str = since(5, default="")
-    #: The file name of the script's copy. Empty: the name of the job.
+    #: The file name of the script's copy. Empty: the node makes one up.
     script_name: str = since(6, default="")
     #: With `user` or `container`: the token of a run also covers the data of the job's namespace.
     shares_data: bool = since(8, default=False)
@@ -216,15 +223,6 @@ def is_valid_script_name(name: str) -> bool:
     """Return whether the name is that of a file, without a folder or a control character."""
     is_plain = re.search(r"[/\x00-\x1f\x7f-\x9f\ud800-\udfff]", name) is None
     return is_plain and name not in ("", ".", "..") and len(name.encode()) <= SCRIPT_NAME_BYTES_MAX
-
-
-def name_of_copy(script_name: str, job_key: str) -> str:
-    """Return the name of a script's copy: its own, or else that of its job."""
-    if is_valid_script_name(script_name):
-        return script_name
-    name = job_key.rpartition("/")[2].encode()[:SCRIPT_NAME_BYTES_MAX].decode(errors="ignore")
-    # With these endings, Node.js and Python would not read the file as source code.
-    return re.sub(r"\.(json|node|pyc)$", r"_\1", name) if is_valid_script_name(name) else "script"
 
 
 def without_script_name(task: Task) -> Task:

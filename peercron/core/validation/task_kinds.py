@@ -72,7 +72,7 @@ def _flaw_of_command(task: CommandTask) -> str:
         if flaw := _flaw_of_texts("script, cwd, user", (task.script, task.cwd, task.user), task.env):
             return flaw
     elif task.container is not None:
-        if task.argv or task.shell or task.cwd or task.user or task.background is not Background.KILL:
+        if task.argv or task.shell or task.cwd or task.user or task.background is Background.KEEP:
             return coded("container_with_command")
         if flaw := flaw_of_container(task.container) or _flaw_of_texts("container", task.container.texts, task.env):
             return flaw

@@ -21,7 +21,6 @@ from peercron.execution.attached.processes import AttachedProcess, AttachedProce
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule, without_input
 from peercron.execution.outputs.pruner import OutputPruner
 from peercron.execution.process_attempts import file_stem
-from peercron.execution.task_notes import with_task_notes
 from peercron.formats.jobspec.schema import JOB_KEYS
 from peercron.system.host.file_status import is_file
 from peercron.system.text.decoding import without_surrogates
@@ -58,6 +57,7 @@ class InProcessExecutor:
         self.ready: dict[Key, AttemptSpec] = {}
         self.unwritten_outputs: dict[str, bytes] = {}
         self.on_ready: Callable[[str, int], None] = lambda _run_id, _token: None
+        self.on_wait: Callable[[str, int, str], None] = lambda _run_id, _token, _names: None
         self._unforgotten: set[Key] = set()
         self._pruner = OutputPruner(self._outputs, config.output_bytes_max)
         self._described: asyncio.Queue[list[ImportedModule]] = asyncio.Queue()
@@ -176,5 +176,5 @@ class InProcessExecutor:
             self.failures.add(spec, result, self._output(*key))
         if key not in self._unforgotten:
             self._attempts.forget(*key)
-        self._on_finished(with_task_notes(spec, result))
+        self._on_finished(result)
         self._pruner.end(self._output(*key).name)

@@ -61,8 +61,6 @@ class Report(NamedTuple):
     ended_at: float = math.inf
     #: Text for users if the container could not be removed.
     stays: str = ""
-    #: True: the kernel has killed a process for its memory, and the container has still ended with an exit code.
-    lacked_memory: bool = False
 
 
 class _Failed(Exception):
@@ -82,7 +80,6 @@ class Runner:
         #: When the order to kill has come.
         self._killed_at = math.inf
         self._ended_at = math.inf
-        self._lacked_memory = False
         self._client: subprocess.Popen[bytes] | None = None
         self._wakeups = host_processes.child_exit_pipe()
         signal.signal(signal.SIGTERM, self._on_signal)
@@ -113,7 +110,7 @@ class Runner:
         report = Report(
             failure, never_started=self._stage not in (removal.STARTED, removal.EXITED), ended_at=self._ended_at
         )
-        return code, report._replace(stays=self._remove(), lacked_memory=self._lacked_memory and not failure)
+        return code, report._replace(stays=self._remove())
 
     def _enter(self, stage: str) -> None:
         """Record the next stage, unless the attempt is being ended."""
@@ -210,9 +207,9 @@ class Runner:
         self._stage, code = removal.EXITED, state.get("ExitCode")
         # Before version 5, podman never sets OOMKilled. Its monitor leaves a file in the client's working directory.
         marker = f"{removal.client_folder(self._record)}/oom"
-        self._lacked_memory = bool(state.get("OOMKilled")) or os.path.exists(marker)
-        if code and self._lacked_memory and self._launch["container"]["memory"]:
-            raise _Failed(reasons.too_much_memory(self._launch["container"]["memory"]))
+        if state.get("OOMKilled") or os.path.exists(marker):  # also if the killed process was not process 1
+            limit = self._launch["container"]["memory"]
+            raise _Failed(reasons.too_much_memory(limit) if limit else reasons.HOST_LACKED_MEMORY)
         if not isinstance(code, int) or not 0 <= code <= 255:
             raise self._cannot("tell how the container ended", state.get("Error") or f"exit code {code}")
         return code

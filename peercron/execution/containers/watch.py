@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from peercron.core.run_notes import noted
 from peercron.execution import reasons
 from peercron.execution.constants import RUNNER_END_S_MAX
 from peercron.execution.containers import removal
@@ -100,21 +99,7 @@ class ContainerWatch:
         if report.is_refused and not result["why"]:
             return result | {"why": report.failure, "absent": True}
         failure = reasons.RUNNER_DIED if self._has_died and not result["failure"] else report.failure
-        if failure:
-            return result | {"failure": failure, "code": None}
-        return result | self._notes(result["left_behind"]) if self._has_succeeded(result) else result
-
-    def _has_succeeded(self, result: dict[str, Any]) -> bool:
-        status, codes = result["status"], (0, *self._launch.get("success_codes", ()))
-        return not result["failure"] and status is not None and os.waitstatus_to_exitcode(status) in codes
-
-    def _notes(self, left_behind: str) -> dict[str, str]:
-        """Return the parts of a success's report that tell what has happened to its container."""
-        if self.report.lacked_memory:
-            remedy = "raise memory_max" if self._launch["container"]["memory"] else "free memory on the host"
-            note = f"the kernel killed a process of the container for lack of memory; check its work, and {remedy}"
-            left_behind = reasons.with_note(left_behind, note)
-        return {"left_behind": left_behind, "container_stays": noted(self.report.stays)}
+        return result | {"failure": failure, "code": None} if failure else result
 
     def _take_over(self, runner: int) -> None:
         self._has_died = True

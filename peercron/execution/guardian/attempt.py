@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import math
 import os
-import signal
 import socket
 from typing import Any, NamedTuple
 
 from peercron.clock import SystemClock
-from peercron.core.run_notes import NO_NAME
 from peercron.execution import reasons
 from peercron.execution.constants import CONTAINER_END_S_MAX, REASON_CHARS_MAX
 from peercron.execution.guardian.protocol import Ended, Holds, Launch
@@ -60,6 +58,10 @@ class Attempt:
         #: True: the node is gone. Then even an attempt with `keep` ends with the lease and its `lost_after_s`.
         self.has_no_node = False
         self.started_ms: int | None = None
+        #: The names of the processes that have outlived the command, and that the attempt waits for.
+        self.waits_for = ""
+        #: True: the attempt has ended, and its shepherd stays with processes that go on.
+        self.has_left_processes = False
         #: True: the attempt can outlive its node before the log has its start. So the next node must hear of the start.
         self.is_extended_early = bool(self.lost_after_s) or self.held
         #: The launch of the waiting class process to which the guardian assigned this attempt. None: there was none.
@@ -133,19 +135,14 @@ def result_of(attempt: Attempt, report: dict[str, Any]) -> Ended:
         outcome, reason = forced.outcome, forced.reason
     elif report["why"]:
         outcome, reason = REFUSED if report["absent"] else LOST, report["why"]
-    if not forced and report["left_behind"]:
-        reason = "; ".join(filter(None, (reason, report["left_behind"])))
     if report["output_lost"]:
         reason = "; ".join(filter(None, (reason, f"output lost: {report['output_lost']}")))
-    if folder := report.get("kept_folder"):
-        reason = reasons.with_warning(reason, reasons.kept_files(folder))
-    if report.get("is_script_unnamed") and not (report["failure"] or report["never_started"]):
-        reason = reasons.with_warning(reason, NO_NAME)
-    reason = reasons.with_warning(reason, report.get("container_stays", ""))
+    if outcome != SUCCEEDED:  # otherwise the container has exited, and its removal is tried again
+        reason = reasons.with_warning(reason, report.get("container_stays", ""))
     if notes := report.get("notes"):
         reason = reasons.with_note(reason, "; ".join(notes))
     result = _result(attempt.key, attempt.started_ms, outcome, reason)
-    if notes:
+    if notes or report.get("is_exit_cut"):
         result["is_exit_cut"] = True
     if report.get("is_tracked"):
         result["is_tracked"] = True
@@ -199,14 +196,5 @@ def _own_exit(report: dict[str, Any]) -> tuple[int | None, str]:
     status = report["status"]
     if status is None:
         return None, ""
-    if os.WIFSIGNALED(status):
-        return None, f"killed by signal {_signal_name(os.WTERMSIG(status))}"
     code = os.waitstatus_to_exitcode(status)
-    return code, f"exit code {code}" if code else ""
-
-
-def _signal_name(signum: int) -> str:
-    try:
-        return signal.Signals(signum).name
-    except ValueError:  # most real-time signals have no name
-        return str(signum)
+    return code if code >= 0 else None, reasons.exit_text(code) if code else ""

@@ -186,6 +186,8 @@ class Guardian:
                 self._node.send({"is": "holds", **holds}, at_once=False)
                 if attempt.is_extended_early and attempt.started_ms is not None:
                     self._report_start(attempt, at_once=False)
+                if attempt.waits_for:
+                    self._report_wait(attempt)
         for holds, result in self._results:
             self._node.send({"is": "holds", **holds}, at_once=False)
             self._node.send({"is": "ended", **result}, at_once=False)
@@ -293,9 +295,14 @@ class Guardian:
             return reasons.too_many_attempts(RUNNING_MAX_MAX)
         in_use = len(self._attempts) + len(self._waiting_class_processes) + self._shepherds.idle_count
         ended = len(self._last_attempts) - in_use
-        if launch.get("background") and ended >= BACKGROUND_MAX:
+        if ended >= BACKGROUND_MAX and self._leaves_processes(launch):
             return reasons.too_many_in_background(BACKGROUND_MAX)
         return ""
+
+    def _leaves_processes(self, launch: Launch) -> bool:
+        """Return whether a job keeps its background, or has ended attempts whose daemons are still alive."""
+        jobs = (_job_of(each.launch) for each in self._last_attempts.values() if each.has_left_processes)
+        return launch.get("background", False) or (not launch.get("kills_background") and _job_of(launch) in jobs)
 
     def _assign(self, class_process: str, launch: Launch) -> None:
         """Give the attempt to a waiting class process. If that fails, start the attempt in a new process."""
@@ -360,6 +367,7 @@ class Guardian:
             self._remove(attempt)
             self._launch(attempt.launch, self._attempts)
         elif "status" in report:
+            attempt.has_left_processes = report.get("is_released", False)
             if report["idle"] and not self._stopping:
                 self._keep_shepherd(attempt)
             elif report.get("waits") and not self._stopping and attempt.forced_end is None:
@@ -367,6 +375,9 @@ class Guardian:
             else:
                 self._remove(attempt)
             self._report(results.result_of(attempt, report), attempt)
+        elif "waits_for" in report:
+            attempt.waits_for = report["waits_for"]
+            self._report_wait(attempt)
         elif "held" in report:
             self._node.send({"is": "held", "key": attempt.key})
         elif "has_filled_disk" in report and attempt.key in self._attempts:
@@ -374,6 +385,9 @@ class Guardian:
 
     def _report_start(self, attempt: Attempt, *, at_once: bool) -> None:
         self._node.send({"is": "started", "key": attempt.key, "started_ms": attempt.started_ms}, at_once=at_once)
+
+    def _report_wait(self, attempt: Attempt) -> None:
+        self._node.send({"is": "waits_for", "key": attempt.key, "names": attempt.waits_for})
 
     def _reap_shepherds(self) -> None:
         with contextlib.suppress(ChildProcessError):
@@ -539,6 +553,10 @@ class Guardian:
         self._attempts |= self._waiting_class_processes
         self._waiting_class_processes.clear()
         self._end_some(reason, spare=spare, grace_s=grace_s)
+
+
+def _job_of(launch: Launch) -> object:
+    return launch.get("attempt", {}).get("job_key")
 
 
 def _is_kept(attempt: Attempt) -> bool:

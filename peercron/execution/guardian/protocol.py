@@ -83,10 +83,11 @@ class Launch(TypedDict):
     input: NotRequired[str]
     #: How much memory all processes of the attempt may use together, in bytes. 0: no limit.
     memory: NotRequired[int]
-    #: True: when the command exits, its other processes go on. False: they are ended.
+    #: True: the attempt ends with the command's own process, and its other processes go on.
     background: NotRequired[bool]
-    #: The command ends with the children that it leaves: those of its "session", or "all". Missing: with its process.
-    waits_for: NotRequired[str]
+    #: True: the attempt ends with the command's own process, and its other processes are ended. Without either key, it
+    #: ends with the command's session.
+    kills_background: NotRequired[bool]
     #: The results of earlier steps, as a JSON object. Missing: the attempt is not a step of a flow, so its own result
     #: is not kept.
     results: NotRequired[str]
@@ -181,7 +182,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "input": str,
     "memory": int,
     "background": bool,
-    "waits_for": str,
+    "kills_background": bool,
     "results": str,
     "lost_after_s": (int, float),
     "attempt": dict,

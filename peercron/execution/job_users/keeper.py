@@ -19,17 +19,14 @@ from peercron.execution.guardian.protocol import Launch, encode
 from peercron.execution.job_users.protocol import Descriptors, Report
 from peercron.execution.lease import now
 from peercron.execution.shepherd.attempt_files import write_authorities
-from peercron.execution.shepherd.command_end import CommandEnd
+from peercron.execution.shepherd.command_end import CommandEnd, kills_background
 from peercron.execution.shepherd.command_start import ChildPipes, as_child, execute, exit_failure, explain_exit
-from peercron.execution.shepherd.late_writers import LateWriters
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.resource_usage import Usage
 from peercron.execution.shepherd.scripts import script_variables, write_ruby_preamble, write_script
 from peercron.execution.termination import Termination
 from peercron.system import linux
 
-#: The sendmail of Exim exits at once, and delivers in a process of this name. Ending that would delay the mail.
-_DELIVERS_MAIL: Final = frozenset({"exim", "exim4"})
 #: Stands for the folder of a guardian in the names of the files in /tmp.
 _FILES: Final = "job-users"
 
@@ -63,13 +60,12 @@ class Keeper:
         limit = launch.get("memory", 0)
         self._memory = MemoryLimit(limit, cgroups.prepare_parent() if limit else "")
         self._usage, self._report = Usage(), Report()
-        self._command, self._command_end, self._childless = 0, CommandEnd(launch), False
+        self._command, self._command_end = 0, CommandEnd()
         self._termination = Termination(os.getpid())
         #: True: TERM is due. KILL follows at `_kill_at`, or when the stand-in dies.
         self._is_ending = False
         self._kill_at = self._left_behind_at = math.inf
         self._count_at = now() + TASK_COUNT_S
-        self._late_writers = LateWriters()
         with session.as_user():
             self._result_files = StepResult(launch, _FILES)
             self._script = write_script(launch, _FILES)
@@ -108,7 +104,7 @@ class Keeper:
         """Wait until no process of the command is left, and report."""
         watched = [self._child_exits, connection.fileno()]
         self._reap()
-        while not self._childless:
+        while not self._command_end.is_childless:
             readable = select.select(watched, (), (), self._wait_s())[0]
             if self._child_exits in readable:
                 os.read(self._child_exits, 4096)
@@ -117,6 +113,9 @@ class Keeper:
             self._reap()
             self._enforce_deadlines(now())
         self._finish()
+        if self._script and self._report.get("is_released"):
+            with self._session.as_user():
+                self._script.close()
 
     def _read_order(self, connection: socket.socket) -> bool:
         """Act on a signal to the stand-in. Returns whether that is still alive."""
@@ -128,27 +127,24 @@ class Keeper:
         return is_alive
 
     def _end(self, kill_at: float) -> None:
-        if self._left_behind_at < math.inf and not (self._is_ending or self._memory.has_killed() or self._memory.note):
-            names = list(map(host_processes.name_of, host_processes.descendants(os.getpid())))
-            self._report["left_behind"] = reasons.ended_late_writers(names) if names else ""
         self._is_ending, self._kill_at = True, min(self._kill_at, kill_at)
 
     def _wait_s(self) -> float | None:
-        wake_at = min(self._count_at, self._left_behind_at)
+        wake_at = min(self._count_at, self._left_behind_at, self._command_end.look_at)
         wake_at = min(wake_at, math.inf if self._report.get("is_over") else self._memory.check_at)
         wake_at = min(wake_at, self._termination.wake_at if self._is_ending else math.inf)
         return None if wake_at == math.inf else max(0.0, wake_at - now())
 
     def _reap(self) -> None:
-        try:
-            while (child := os.wait4(-1, os.WNOHANG))[0]:
-                self._usage.add(child[2])
-                if (status := self._command_end.on_exit(child[0], child[1], command=self._command)) is not None:
-                    self._report.update({"status": status, "ended_at": now()})
-                    self._left_behind_at = now() + LEFT_BEHIND_S
-                    self._send()
-        except ChildProcessError:
-            self._childless = True
+        """Reap the children, and report what the command waits for, or that it has ended."""
+        end = self._command_end
+        end.reap(self._command, self._launch, self._usage)
+        if names := end.look(now()):
+            self._send(Report(waits_for=names))
+        if end.status is not None and "status" not in self._report:
+            self._report.update({"status": end.status, "ended_at": end.ended_at})
+            self._left_behind_at = now() + LEFT_BEHIND_S
+            self._send(self._report)
 
     def _enforce_deadlines(self, instant: float) -> None:
         if self._left_behind_at <= instant:
@@ -160,9 +156,7 @@ class Keeper:
             if count > limit:
                 self._fail(reasons.too_many_processes(count, limit))
         if not self._report.get("is_over") and self._memory.is_exceeded(instant):
-            if "status" not in self._report:  # a command that has exited keeps its own result
-                self._fail(reasons.too_much_memory(self._launch["memory"]))
-            self._end(instant)
+            self._fail(reasons.too_much_memory(self._launch["memory"]))
         if self._is_ending:
             self._termination.advance(now(), self._kill_at)
 
@@ -171,24 +165,14 @@ class Keeper:
         self._end(now())
 
     def _settle_left_behind(self, instant: float) -> None:
-        """End the processes that the command has left behind, unless the job has `background = "keep"`."""
+        """End or release the processes that have outlived the command's end."""
         if self._memory.has_killed():
             self._end(instant)
-        left = {process: host_processes.name_of(process) for process in host_processes.descendants(os.getpid())}
-        if self._is_ending or not (names := list(left.values())):
-            return
-        orphans = {name for process, name in left.items() if process.parent == os.getpid()}
-        go_on = bool(self._launch.get("background") or (orphans and orphans <= _DELIVERS_MAIL))
-        ended_at = self._report.get("ended_at", instant)
-        if self._late_writers.need_time(list(left), instant=instant, ended_at=ended_at, go_on=go_on):
-            self._left_behind_at = instant + LEFT_BEHIND_S
-        elif go_on:
-            self._report.update({"is_released": True, "left_behind": reasons.kept_background(names)})
-            self._count_at = math.inf
-            self._finish()
-        else:
-            self._report["left_behind"] = reasons.ended_background(names)
+        elif kills_background(self._launch):
             self._end(instant + self._launch["grace_s"])
+        elif not (self._is_ending or self._command_end.is_childless):
+            self._report["is_released"], self._count_at = True, math.inf
+            self._finish()
 
     def _finish(self) -> None:
         """Send the last report, once."""
@@ -196,25 +180,21 @@ class Keeper:
         if report.get("is_over"):
             return
         status = report["status"]
-        if self._memory.end() and os.WIFSIGNALED(status):
+        if self._memory.end():
             report.setdefault("failure", (reasons.too_much_memory(self._launch["memory"]), None))
         with self._session.as_user():
             cause = explain_exit(self._launch, status, self._session.environment)
-            report.setdefault("failure", exit_failure(status, cause))
+            report.setdefault("failure", self._command_end.failure or exit_failure(status, cause))
             report["result"], report["result_dropped"] = self._result_files.take()
             for file in filter(None, self._files):
                 file.remove()
             if self._script:
-                is_in_use = report.get("is_released", False) and self._launch.get("background", False)
-                report["kept_folder"] = self._script.close(is_in_use=is_in_use)
-                report["is_script_unnamed"] = not self._script.script_path
-        if note := self._command_end.note or ("" if report["failure"] else self._memory.note):
-            report["left_behind"] = reasons.with_note(report.get("left_behind", ""), note)
+                self._script.close(is_in_use=report.get("is_released", False))
         report.update({"is_over": True, "cpu_ms": self._usage.cpu_ms, "peak_bytes": self._usage.peak_bytes})
         os.close(self._descriptors.lock)
-        self._send()
+        self._send(report)
         os.close(self._descriptors.report)
 
-    def _send(self) -> None:
+    def _send(self, report: Report) -> None:
         with suppress(OSError), open(self._descriptors.report, "wb", closefd=False) as pipe:  # the shepherd has died
-            pipe.write(encode(self._report))
+            pipe.write(encode(report))

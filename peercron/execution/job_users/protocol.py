@@ -34,7 +34,7 @@ class Descriptors(NamedTuple):
 
 
 class Report(TypedDict, total=False):
-    """`status` and `ended_at` come when the command exits. The others come with `is_over`, at the end."""
+    """`status` and `ended_at` come when the command has ended. The others come with `is_over`, at the end."""
 
     status: int
     ended_at: float
@@ -45,11 +45,8 @@ class Report(TypedDict, total=False):
     failure: tuple[str, int | None] | None
     #: Why the keeper has ended the command without an order.
     why: str
-    left_behind: str
-    #: The folder with the files that a script has written beside itself.
-    kept_folder: str
-    #: True: no folder took the copy of the script.
-    is_script_unnamed: bool
+    #: The processes that the command's run waits for. It comes before `status`, and only once for each change.
+    waits_for: str
     result: str
     result_dropped: str
     cpu_ms: int

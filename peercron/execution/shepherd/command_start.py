@@ -28,6 +28,7 @@ from peercron.execution.shepherd.users import find_user, switch_user
 from peercron.system import linux
 from peercron.system.host.exec_errors import explain_exec_error, explain_shell_failure
 from peercron.system.host.references import Unresolved
+from peercron.system.shell.redirections import with_bash
 
 #: The command starts with the default handling of these signals, even if this process ignores them.
 IGNORED_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGPIPE, signal.SIGXFSZ)
@@ -135,7 +136,8 @@ def _run_container(launch: Launch, mark: str, container: ContainerWatch, error_p
 def program_of(launch: Launch) -> list[str]:
     if "script" in launch and not launch["argv"]:
         return program_for_script_in_memory(launch["script"], name=launch.get("script_name", "script"))
-    return launch["argv"] or ["/bin/sh", "-c", launch["shell"]]
+    argv = launch["argv"] or ["/bin/sh", "-c", launch["shell"]]
+    return with_bash(argv, *argv)
 
 
 def command_environment(launch: Launch, mark: str) -> dict[str, str]:

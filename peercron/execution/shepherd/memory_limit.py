@@ -6,7 +6,7 @@ import math
 import os
 from contextlib import suppress
 
-from peercron.execution import memory_usage, reasons
+from peercron.execution import memory_usage
 from peercron.execution.cgroups import MemoryGroup
 from peercron.execution.constants import MEMORY_COUNT_S, MEMORY_COUNT_SHARE
 from peercron.execution.host_processes import descendants
@@ -29,12 +29,6 @@ class MemoryLimit:
         self._group: MemoryGroup | None = None
         #: When to call `is_exceeded` again.
         self.check_at = math.inf
-        self._was_exceeded = False
-
-    @property
-    def note(self) -> str:
-        """The note for an attempt that has not failed, although the limit has killed processes. Empty: it has not."""
-        return reasons.killed_for_memory(self._limit) if self._was_exceeded else ""
 
     def start(self, pid: int) -> None:
         """Limit the memory of the process with this pid, and of all processes that it starts."""
@@ -51,7 +45,6 @@ class MemoryLimit:
         if instant < self.check_at:
             return False
         exceeded = memory_usage.exceed(descendants(os.getpid()), self._limit)
-        self._was_exceeded |= exceeded
         ended = now()
         self.check_at = ended + max(MEMORY_COUNT_S, (ended - instant) / MEMORY_COUNT_SHARE)
         return exceeded
@@ -65,7 +58,6 @@ class MemoryLimit:
         if self._group is None:
             return False
         exceeded = self.has_killed()
-        self._was_exceeded |= exceeded
         self._group.lift()
         self._group.remove()
         return exceeded

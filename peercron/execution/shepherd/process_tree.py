@@ -1,4 +1,4 @@
-"""The processes below a shepherd: it reaps them, ends them, or stays with those that a job keeps in the background.
+"""The processes below a shepherd: it reaps them, ends them, or stays with those that outlive the attempt.
 
 All instants are values of the clock `lease.now`.
 """
@@ -11,17 +11,15 @@ import selectors
 from contextlib import suppress
 from typing import Final
 
-from peercron.execution import host_processes, reasons
+from peercron.execution import host_processes
 from peercron.execution.constants import LEFT_BEHIND_S, OUTPUT_CHUNK_BYTES
 from peercron.execution.containers.watch import ContainerWatch
 from peercron.execution.death_signal import GroupDeathSignals
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.host_processes import descendants
-from peercron.execution.job_users.stand_in import KeeperLink
 from peercron.execution.lease import now
-from peercron.execution.shepherd.command_end import CommandEnd
+from peercron.execution.shepherd.command_end import CommandEnd, kills_background
 from peercron.execution.shepherd.command_process import CommandProcess
-from peercron.execution.shepherd.late_writers import LateWriters
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.resource_usage import Usage
 from peercron.execution.termination import Termination
@@ -38,17 +36,10 @@ GROUPS_MAX: Final = 128
 class ProcessTree:
     """The process of a command and all its descendants, from the start until none is left or they are released."""
 
-    def __init__(self, command: CommandProcess, launch: Launch) -> None:
-        self._command, self._end = command, CommandEnd(launch)
-        #: Exit status of the command, as waitpid returns it. None: the command has not ended; see `CommandEnd`.
-        self.status: int | None = None
-        self.ended_at = math.inf
-        self._is_empty = False
+    def __init__(self, command: CommandProcess) -> None:
+        self._command, self.end = command, CommandEnd()
         #: True: the command has left background processes, and they may keep running after the attempt has ended.
         self.is_released = False
-        #: Text for users about the processes that were alive when the command exited.
-        self._left_behind = ""
-        self._late_writers, self._writers_seen_at = LateWriters(), -math.inf
         #: When all processes get KILL. inf: the shepherd has not begun to end them.
         self.kill_at = math.inf
         self._termination: Termination | ContainerWatch | None = None
@@ -58,47 +49,42 @@ class ProcessTree:
         """Whether the shepherd has no process left to wait for, and no report of a keeper."""
         keeper = self._command.keeper
         awaits_keeper = keeper is not None and keeper.is_open and self._command.pid != 0
-        return (self._is_empty or self.is_released) and not awaits_keeper
+        return (self.end.is_childless or self.is_released) and not awaits_keeper
 
     @property
-    def left_behind(self) -> str:
-        """Text for users about the command's other processes."""
-        return reasons.with_note(self._left_behind, self._end.note)
+    def status(self) -> int | None:
+        """The wait status of the command. None: the command has not ended; see `CommandEnd`."""
+        keeper = self._command.keeper
+        return keeper.report.get("status") if keeper else self.end.status
+
+    @property
+    def ended_at(self) -> float:
+        keeper = self._command.keeper
+        return keeper.report.get("ended_at", math.inf) if keeper else self.end.ended_at
 
     @property
     def wake_at(self) -> float:
-        """When to call `advance` next."""
-        return min(self._termination.wake_at if self._termination else self.kill_at, self._left_behind_at())
+        """When to call `advance` and `end.look` next."""
+        signal_at = self._termination.wake_at if self._termination else self.kill_at
+        return min(signal_at, self._left_behind_at(), self.end.look_at)
 
-    def reap(self, usage: Usage) -> None:
-        """Reap all children that have exited, add them to `usage`, and keep the exit status of the command."""
+    def reap(self, launch: Launch, usage: Usage) -> None:
+        """Reap all children that have exited, and add them to `usage`."""
         command, container = self._command, self._command.container
-        try:
-            while (child := os.wait4(-1, os.WNOHANG))[0]:
-                if command.keeper is not None:  # the stand-in says nothing about the command
-                    continue
-                usage.add(child[2])
-                if (status := self._end.on_exit(child[0], child[1], command=command.pid)) is not None:
-                    self.status, self.ended_at = status, now()
-                if container is not None:
-                    container.on_exit(child[0])
-        except ChildProcessError:
-            self._is_empty = True
-        if container is not None and container.is_over:
-            self.is_released = not self._is_empty  # the engine's helpers may serve other containers
+        if command.keeper is not None:  # the stand-in says nothing about the command
+            self.end.reap(-1, launch, Usage())
+            return
+        reaped = self.end.reap(command.pid, launch, usage)
+        if container is not None:
+            for pid in reaped:
+                container.on_exit(pid)
+            if reaped:  # the watch may have forked a child that removes the container
+                self.reap(launch, usage)
+            elif container.is_over:
+                self.is_released = not self.end.is_childless  # the engine's helpers may serve other containers
 
-    def follow(self, keeper: KeeperLink) -> None:
-        """Take what a keeper has reported so far about the processes, which are not below this shepherd."""
-        report = keeper.report
-        self.status, self.ended_at = report.get("status"), report.get("ended_at", math.inf)
-        if not keeper.is_open:
-            self.is_released, self._left_behind = report.get("is_released", False), report.get("left_behind", "")
-
-    def kill_by(self, kill_at: float, memory: MemoryLimit) -> None:
-        """Begin to end all processes. If the command has exited, the result names those that were still given time."""
-        if self._left_behind_at() < math.inf and not (memory.has_killed() or memory.note):
-            names = list(map(host_processes.name_of, host_processes.descendants(os.getpid())))
-            self._left_behind = reasons.ended_late_writers(names) if names else ""
+    def kill_by(self, kill_at: float) -> None:
+        """Begin to end all processes."""
         # If the forked child still waits to start the command, closing the pipe makes it exit at once.
         self._command.start_pipe.close()
         self.kill_at = min(self.kill_at, kill_at)
@@ -106,33 +92,20 @@ class ProcessTree:
     def advance(self, instant: float, launch: Launch, memory: MemoryLimit) -> None:
         """Decide about the processes that the command has left behind, and send the signals that are due."""
         if self._left_behind_at() <= instant:
-            self._settle_left_behind(instant, launch, memory)
+            if memory.has_killed():
+                self.kill_at = instant
+            elif kills_background(launch):
+                self.kill_at = instant + launch["grace_s"]
+            else:
+                self.is_released = True
         if self.kill_at < math.inf and (self._command.error_pipe.is_exec_over or self.kill_at <= instant):
             self._termination = self._termination or self._command.container or Termination(os.getpid())
             self._termination.advance(instant, self.kill_at)
 
     def _left_behind_at(self) -> float:
-        """Return when to look for processes that the exited command has left behind. inf: never."""
-        is_open = self.status is not None and not self._is_empty and self.kill_at == math.inf
-        look_at = max(self.ended_at, self._writers_seen_at) + LEFT_BEHIND_S
-        return look_at if is_open and not (self._command.container or self._command.keeper) else math.inf
-
-    def _settle_left_behind(self, instant: float, launch: Launch, memory: MemoryLimit) -> None:
-        """End the processes that the command has left behind, unless the job has `background = "keep"`."""
-        if memory.has_killed():
-            self.kill_at = instant
-            return
-        left, go_on = host_processes.descendants(os.getpid()), launch.get("background", False)
-        is_command = self._command.class_socket is None
-        if is_command and self._late_writers.need_time(left, instant=instant, ended_at=self.ended_at, go_on=go_on):
-            self._writers_seen_at = instant
-            return
-        names = [host_processes.name_of(process) for process in left]
-        self.is_released = go_on and bool(names)
-        if names:
-            self._left_behind = reasons.kept_background(names) if self.is_released else reasons.ended_background(names)
-        if not self.is_released:
-            self.kill_at = instant + launch["grace_s"]
+        """Return when to decide about the processes that have outlived the command's end. inf: never."""
+        is_open = not self.end.is_childless and self.kill_at == math.inf and not self._command.container
+        return self.end.ended_at + LEFT_BEHIND_S if is_open else math.inf
 
 
 class ProcessGroups:

@@ -7,20 +7,18 @@ import os
 import pwd
 import re
 import resource
-import shutil
 import stat
 from binascii import crc32
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from hashlib import blake2b
-from itertools import islice
 from typing import Final
 
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.shepherd.attempt_files import AttemptFile
 from peercron.execution.temporary_folders import create_folder, find_folders
 from peercron.system import linux
+from peercron.system.shell.redirections import with_bash
 from peercron.system.shell.scripts import FOLDER_IN_MEMORY, interpreter_of
 
 # The file from which an interpreter reads the script of an attempt.
@@ -73,7 +71,7 @@ def script_variables(launch: Launch) -> dict[str, str]:
 
 def _unbuffered_interpreter(script: str) -> list[str]:
     """Return the interpreter, with an option to print at once if no variable does that."""
-    program, *arguments = interpreter_of(script)
+    program, *arguments = with_bash(interpreter_of(script), script)
     name = _language(program)
     if name == "perl":
         return [program, "-M5;$|=1", *arguments]  # Perl reads this as `use 5; $|=1;`
@@ -100,24 +98,16 @@ def program_for_script_in_memory(script: str, *, name: str) -> list[str]:
     return [*_unbuffered_interpreter(script), f"/proc/{os.readlink('/proc/self')}/fd/{descriptor}"]
 
 
-# The folder in which an attempt has the copy of its script. It stays if the script has written files into it.
+# The folder in which an attempt has the copy of its script. It stays if the script has written anything into it.
 #
 #     /var/tmp/peercron-run-GUARDIAN-JOB-RANDOM/bin/backup.sh
 #
 # The copy lies one level down, so that `../logs` and `../.env` are no paths that all users share. A kept folder has the
 # sticky bit: unlike a file, that mark needs no room on the disk. The folder belongs to the job's user, who can put
-# links
-# into it, so this module follows none.
+# links into it, so this module follows none.
 
 #: The first one that can be written is taken. /var/tmp is on a disk, and outlasts a reboot.
 PARENTS: Final = ("/var/tmp", "/tmp", FOLDER_IN_MEMORY)  # noqa: S108 - the folders in them have random names
-#: Kept folders of one job on a host, and their size together. The newest one stays, whatever its size is.
-KEPT_PER_JOB_MAX: Final = 10
-KEPT_BYTES_PER_JOB_MAX: Final = 1024**3
-#: Kept folders of all jobs of one user on a host.
-KEPT_MAX: Final = 1_000
-#: A folder with more entries is not measured, and counts as too large.
-MEASURED_ENTRIES_MAX: Final = 10_000
 #: Only the job's user may read the script.
 SCRIPT_MODE: Final = 0o500
 #: `system.text.error_lines` knows these parts of the path.
@@ -139,25 +129,19 @@ class ScriptFolder:
             )
             self.script_path = os.path.join(self._path, _INNER, name)
 
-    def close(self, *, is_in_use: bool = False) -> str:
-        """Remove the folder and return "", or keep it and return its path. `is_in_use`: processes of the job go on."""
+    def close(self, *, is_in_use: bool = False) -> None:
+        """Remove the script, and its folder if that is empty then. `is_in_use`: processes of the job go on."""
         if not self.script_path:
-            return ""
-        if not is_in_use:
-            with suppress(OSError), _opened(self._path) as outer:
-                with _opened(_INNER, outer) as inner:
-                    os.unlink(os.path.basename(self.script_path), dir_fd=inner)
-                os.rmdir(_INNER, dir_fd=outer)
-                os.rmdir(self._path)
-                return ""
-        return self._path if _settle(self._path, files_min=0 if is_in_use else 1) else ""
+            return
+        if is_in_use or not _remove(self._path, os.path.basename(self.script_path)):
+            _keep(self._path, is_in_use=is_in_use)
 
 
 def settle_left_folders(records: str) -> None:
-    """Remove or keep the folders of a guardian's attempts whose shepherd was killed. These still have the script."""
+    """Remove the folders of a guardian's attempts whose shepherd was killed, if they have nothing but the script."""
     for path, status in find_folders(PARENTS, f"{_PREFIX}{_digest(records)}-"):
-        if not status.st_mode & stat.S_ISVTX:
-            _settle(path, files_min=2)
+        if not status.st_mode & stat.S_ISVTX and not _remove(path, _lone_script(path)):
+            _keep(path, is_in_use=False)
 
 
 def _write(folder: str, *, name: str, text: str, owner: str) -> None:
@@ -173,71 +157,31 @@ def _write(folder: str, *, name: str, text: str, owner: str) -> None:
             os.chown(each, user.pw_uid, -1)
 
 
-def _settle(path: str, *, files_min: int) -> bool:
-    """Keep a folder that has this many files, and remove it otherwise. Returns whether it is kept."""
-    if _measure(path)[0] < files_min:
-        _remove(path)
-        return False
+def _lone_script(path: str) -> str:
+    """Return the name of the script in a folder, or "" if another file could be mistaken for it."""
+    with suppress(OSError), _opened(path) as outer, _opened(_INNER, outer) as inner:
+        names = os.listdir(inner)
+        if len(names) == 1 and os.lstat(names[0], dir_fd=inner).st_mode == stat.S_IFREG | SCRIPT_MODE:
+            return names[0]
+    return ""
+
+
+def _remove(path: str, script: str) -> bool:
+    """Remove the script, and the folders that are empty then. Returns whether all is gone."""
+    with suppress(OSError), _opened(path) as outer:
+        with suppress(FileNotFoundError):
+            with _opened(_INNER, outer) as inner, suppress(FileNotFoundError):
+                os.unlink(script, dir_fd=inner)
+            os.rmdir(_INNER, dir_fd=outer)
+        os.rmdir(path)
+        return True
+    return False
+
+
+def _keep(path: str, *, is_in_use: bool) -> None:
+    """Mark a folder as kept. Other users lose their access, unless one of them may still run the script."""
     with suppress(OSError), _opened(path) as folder:
-        os.fchmod(folder, _KEPT_MODE)
-        os.utime(folder)
-        _remove_oldest(path, os.fstat(folder).st_uid)
-    return os.path.isdir(path)
-
-
-def _remove_oldest(newest: str, uid: int) -> None:
-    """Bring the kept folders of a user within the limits. The last folder of each job goes last."""
-    kept = [
-        (status.st_mtime_ns, path)
-        for path, status in find_folders(PARENTS, _PREFIX)
-        if status.st_uid == uid and status.st_mode & stat.S_ISVTX and path != newest
-    ]
-    own, size = _job_of(newest), _measure(newest)[1]
-    counts, ranks = Counter([own]), dict[str, int]()
-    for _, path in sorted(kept, reverse=True):
-        job = _job_of(path)
-        counts[job] += 1
-        size += _measure(path)[1] if job == own else 0
-        if job == own and (counts[job] > KEPT_PER_JOB_MAX or size > KEPT_BYTES_PER_JOB_MAX):
-            _remove(path)
-        else:
-            ranks[path] = counts[job]
-    for path in sorted(ranks, key=ranks.__getitem__)[KEPT_MAX - 1 :]:
-        _remove(path)
-
-
-def _measure(path: str) -> tuple[int, int]:
-    """Return the number of the files in and below a folder, and their bytes. In doubt, both are large."""
-    with suppress(OSError):
-        entries = list(islice(_entries(path), MEASURED_ENTRIES_MAX + 1))
-        if len(entries) <= MEASURED_ENTRIES_MAX:
-            sizes = [status.st_size for _, status in entries if not stat.S_ISDIR(status.st_mode)]
-            return len(sizes), sum(sizes)
-    return MEASURED_ENTRIES_MAX, KEPT_BYTES_PER_JOB_MAX + 1
-
-
-def _entries(path: str) -> Iterator[tuple[str, os.stat_result]]:
-    """Yield all that is in and below a folder, each folder before its content. Raises OSError."""
-    waiting = [path]
-    while waiting:
-        with os.scandir(waiting.pop()) as entries:
-            for entry in entries:
-                yield entry.path, entry.stat(follow_symlinks=False)
-                if entry.is_dir(follow_symlinks=False):
-                    waiting.append(entry.path)
-
-
-def _remove(path: str) -> None:
-    with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
-        if os.fsencode(os.path.basename(path)) in mounts.read():  # a script has left its backup disk mounted
-            return
-    with suppress(OSError):
-        # Only root can empty a read-only folder, such as `cp -a` makes.
-        for inner, status in _entries(path) if os.geteuid() == os.lstat(path).st_uid != 0 else ():
-            if stat.S_ISDIR(status.st_mode):
-                os.chmod(inner, 0o700)
-    with suppress(RecursionError):
-        shutil.rmtree(path, ignore_errors=True)
+        os.fchmod(folder, _KEPT_MODE | 0o011 * is_in_use)
 
 
 @contextmanager
@@ -247,10 +191,6 @@ def _opened(path: str, parent: int | None = None) -> Iterator[int]:
         yield descriptor
     finally:
         os.close(descriptor)
-
-
-def _job_of(path: str) -> str:
-    return path.split("-")[-2]
 
 
 def _digest(text: str) -> str:

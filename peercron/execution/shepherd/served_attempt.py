@@ -40,7 +40,7 @@ EXIT_BROKEN: Final = (
 
 
 class JobEnd(NamedTuple):
-    """The end of a Python job. It decides the outcome, whatever becomes of the process afterwards."""
+    """The end of a Python job. Its process has yet to exit."""
 
     code: int
     at: float
@@ -184,16 +184,24 @@ class ServedAttempt:
     def fail_for_memory(self) -> None:
         self.end.failure = self.end.failure or (reasons.too_much_memory(self.launch["memory"]), None)
 
-    def finish(self, command: CommandProcess, status: int | None) -> dict[str, Any]:
-        """Finish the output and the memory limit, and return the attempt's part of the report to the guardian."""
+    def finish(
+        self, command: CommandProcess, status: int | None, of_background: tuple[str, int | None] | None
+    ) -> dict[str, Any]:
+        """Finish the output and the memory limit, and return the attempt's part of the report to the guardian.
+
+        `of_background` is `CommandEnd.failure`.
+        """
         end = self.end
         command.output_pipe.finish(self.output)
-        if self.memory.end() and status is not None and os.WIFSIGNALED(status):
+        if self.memory.end():
             self.fail_for_memory()
-        if end.job is not None and status != end.job.code << 8:
+        is_exit_cut = end.job is not None and status != end.job.code << 8
+        if end.job is not None and is_exit_cut:
             is_late = self.exit_by <= now()
-            end.notes.append(EXIT_TOO_SLOW.format(self.exit_by - end.job.at) if is_late else EXIT_BROKEN)
+            why = EXIT_TOO_SLOW.format(self.exit_by - end.job.at) if is_late else EXIT_BROKEN
+            end.failure = end.failure or (None if end.job.code else (why, None))
             status = end.job.code << 8
+        end.failure = end.failure or of_background
         if command.keeper is not None:
             end.take_from_keeper(command.keeper.report, status)
         output_tail = self.output.tail(has_failed=bool(end.failure or status or end.reason))
@@ -205,6 +213,7 @@ class ServedAttempt:
             "result": result,
             **({"raised": end.raised} if end.raised else {}),
             **({"notes": end.notes} if end.notes else {}),
+            **({"is_exit_cut": True} if is_exit_cut else {}),
             **({"is_tracked": True} if end.is_tracked else {}),
             **({"has_filled_disk": True} if self.has_filled_disk(command) else {}),
             "result_dropped": _as_reason(dropped, self.mask),

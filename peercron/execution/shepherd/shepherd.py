@@ -1,8 +1,8 @@
 """The shepherd: starts the command of an attempt, reads its output, and reports how the attempt ended.
 
 A shepherd process serves one attempt at a time. It is a child subreaper: every orphan among the command's descendants
-becomes its child. "No children left" therefore means that the attempt has ended. Processes that the command leaves
-behind are ended too, unless the job keeps them in the background.
+becomes its child. The attempt ends with the last process of the command's session; see `command_end`. The shepherd then
+stays with the daemons that are left, unless the job has them ended.
 
 A class process may outlive its attempt. The attempt has then ended when the process says so, and is the only child.
 
@@ -28,7 +28,6 @@ from peercron.execution.constants import ASSIGNMENT_BYTES_MAX
 from peercron.execution.death_signal import DeathSignal
 from peercron.execution.flow_result_files import StepResult
 from peercron.execution.guardian.protocol import Launch, decode
-from peercron.execution.job_users.protocol import Report
 from peercron.execution.job_users.stand_in import KeeperLink, user_for_keeper
 from peercron.execution.lease import attempt_deadlines, now
 from peercron.execution.shepherd.attempt_files import AttemptFile, read_authorities, write_authorities
@@ -103,10 +102,6 @@ class CommandFiles:
         self.results: StepResult | None = None
         self._script: ScriptFolder | None = None
         self._others: list[AttemptFile | None] = []
-        #: The folder with the files that the script has written beside itself. Empty: none.
-        self._kept_folder = ""
-        #: True: no folder took the copy of the script.
-        self._is_script_unnamed = False
 
     def write(self, launch: Launch, records: str) -> None:
         """Write the files, and enter their paths into the launch. Raises OSError."""
@@ -120,20 +115,7 @@ class CommandFiles:
         for file in filter(None, self._others):
             file.remove()
         if self._script:
-            self._kept_folder = self._script.close(is_in_use=is_in_use)
-            self._is_script_unnamed = not self._script.script_path
-
-    def take_from_keeper(self, report: Report) -> None:
-        """Store what has become of the files that a keeper has written instead."""
-        self._kept_folder = report.get("kept_folder", "")
-        self._is_script_unnamed = report.get("is_script_unnamed", False)
-
-    def warnings(self) -> dict[str, Any]:
-        """Return the files' part of the report to the guardian."""
-        return {
-            **({"kept_folder": self._kept_folder} if self._kept_folder else {}),
-            **({"is_script_unnamed": True} if self._is_script_unnamed else {}),
-        }
+            self._script.close(is_in_use=is_in_use)
 
 
 class Shepherd:
@@ -145,7 +127,7 @@ class Shepherd:
         self._guardian = GuardianSocket(channel, self._selector)
         self._command = CommandProcess(self._selector, held=launch["held"])
         self._files = CommandFiles()
-        self._tree = ProcessTree(self._command, launch)
+        self._tree = ProcessTree(self._command)
         #: Is replaced when a class process gets an attempt, and when it begins to wait again.
         self._attempt = ServedAttempt(launch, self._context, is_childless=True)
 
@@ -162,11 +144,11 @@ class Shepherd:
         except OSError as error:  # for example, this process could not fork
             command.start_pipe.close()
             self._attempt.end.reason = command.why_not_started = reasons.not_started(error.strerror or str(error))
-        tree.reap(self._attempt.usage)
+        tree.reap(self._attempt.launch, self._attempt.usage)
         while not tree.is_over:
             for key, events in self._selector.select(self._wait_s()):
                 key.data(events)
-            tree.reap(self._attempt.usage)
+            tree.reap(self._attempt.launch, self._attempt.usage)
             self._enforce_deadlines()
             if self._attempt.end.done is not None:
                 self._end_without_exit(self._attempt.end.done)
@@ -177,6 +159,8 @@ class Shepherd:
             if self._own.death_signal:
                 self._own.death_signal.protect(0)
             stay_with_background(command.output_pipe.read_end if command.output_pipe.is_open else -1)
+            self._files.remove(is_in_use=False)
+            return False
         self._close()
         return self._is_reusable()
 
@@ -225,11 +209,15 @@ class Shepherd:
 
     def _read_keeper(self, keeper: KeeperLink) -> None:
         keeper.read()
-        self._tree.follow(keeper)
+        self._announce_wait(keeper.report.pop("waits_for", ""))
         if not keeper.is_open:
             self._selector.unregister(keeper.reports)
-            self._files.take_from_keeper(keeper.report)
+            self._tree.is_released = keeper.report.get("is_released", False)
             self._attempt.usage.add_run(keeper.report.get("cpu_ms", 0), keeper.report.get("peak_bytes", 0))
+
+    def _announce_wait(self, names: str) -> None:
+        if names:
+            self._guardian.send({"waits_for": self._attempt.mask.text(names)})
 
     def _spawn_command(self, death_signal: DeathSignal) -> bool:
         """Start the command without a fork. Returns False if it has not started."""
@@ -337,7 +325,7 @@ class Shepherd:
         command, attempt = self._command, self._attempt
         assert command.class_socket is not None
         attempt.end.done = None
-        is_ending = self._tree.status is not None or self._tree.kill_at < math.inf
+        is_ending = self._tree.end.own_status is not None or self._tree.kill_at < math.inf
         if attempt.waiting_launch is None or is_ending or host_processes.children_of(os.getpid()) != [command.pid]:
             command.class_socket.close()
             return
@@ -378,11 +366,11 @@ class Shepherd:
 
     def _handle_guardian_message(self, message: dict[str, Any]) -> None:
         if "kill_at" in message:
-            self._tree.kill_by(message["kill_at"], self._attempt.memory)
+            self._tree.kill_by(message["kill_at"])
         elif "lost_after_s" in message:
             self._attempt.launch["lost_after_s"] = message["lost_after_s"]
         elif "is_disk_full" in message:
-            self._tree.reap(self._attempt.usage)
+            self._tree.reap(self._attempt.launch, self._attempt.usage)
             has_filled_disk = self._attempt.has_filled_disk(self._command, is_full=message["is_disk_full"])
             self._guardian.send({"has_filled_disk": has_filled_disk})
         elif "go" in message:
@@ -399,7 +387,7 @@ class Shepherd:
     def _exit_deadline(self) -> float:
         """Return when to kill a class process that is slow to exit. inf: there is none, or it gets KILL earlier."""
         exit_by = self._attempt.exit_by
-        return exit_by if self._tree.status is None and exit_by < self._tree.kill_at else math.inf
+        return exit_by if self._tree.end.own_status is None and exit_by < self._tree.kill_at else math.inf
 
     def _enforce_deadlines(self) -> None:
         instant = now()
@@ -413,13 +401,13 @@ class Shepherd:
             reason = reasons.DEADLINE_PASSED if attempt.launch["until"] else reasons.LEASE_ENDED
             self._end(reason, kill_at=self._kill_deadline())
         if self._exit_deadline() <= instant:
-            self._tree.kill_by(attempt.exit_by, attempt.memory)
+            self._tree.kill_by(attempt.exit_by)
         if attempt.groups.search_at <= instant:
             attempt.groups.search()
         if attempt.memory.is_exceeded(instant):
-            if self._tree.status is None:  # a command that has exited keeps its own result
-                attempt.fail_for_memory()
-            self._tree.kill_by(instant, attempt.memory)
+            attempt.fail_for_memory()
+            self._tree.kill_by(instant)
+        self._announce_wait(self._tree.end.look(instant))
         self._tree.advance(instant, attempt.launch, attempt.memory)
 
     def _end(self, reason: str, *, kill_at: float) -> None:
@@ -428,9 +416,9 @@ class Shepherd:
         If the command or the Python job has ended already, the attempt keeps its result, and only the remaining
         processes are ended.
         """
-        if self._tree.status is None and self._attempt.end.job is None:
+        if self._tree.status is None and (self._attempt.end.job is None or self._tree.end.has_background):
             self._attempt.end.reason = self._attempt.end.reason or reason
-        self._tree.kill_by(kill_at, self._attempt.memory)
+        self._tree.kill_by(kill_at)
 
     def _wait_s(self) -> float | None:
         attempt, instant, deadline = self._attempt, now(), self._kill_deadline()
@@ -454,10 +442,11 @@ class Shepherd:
 
     def _final_report(self, status: int | None, ended_at: float) -> dict[str, Any]:
         """Finish the attempt, and return its masked report."""
-        report = self._attempt.finish(self._command, status) | self._files.warnings()
-        ended_at = min(ended_at, self._attempt.end.job.at) if self._attempt.end.job else ended_at
-        left_behind = reasons.with_note(self._tree.left_behind, "" if report["failure"] else self._attempt.memory.note)
-        report |= {"ended_at": ended_at, "left_behind": left_behind, "idle": self._is_reusable()}
+        report = self._attempt.finish(self._command, status, self._tree.end.failure)
+        if self._attempt.end.job and not self._tree.end.has_background:
+            ended_at = min(ended_at, self._attempt.end.job.at)
+        report |= {"ended_at": ended_at, "idle": self._is_reusable()}
+        report |= {"is_released": True} if self._tree.is_released else {}
         if self._command.container is not None:
             report = self._command.container.complete(report)
-        return report | {key: self._attempt.mask.text(report[key]) for key in ("failure", "why", "left_behind")}
+        return report | {key: self._attempt.mask.text(report[key]) for key in ("failure", "why")}

@@ -82,6 +82,7 @@ class JobDetails(TypedDict):
     incumbent: NotRequired[str | None]
     line: NotRequired[list[str]]
     in_words: NotRequired[str]
+    waits_for: NotRequired[str]
     notes: NotRequired[list[str]]
 
 
@@ -97,6 +98,7 @@ class JobView(JobDefinition, JobDetails, PauseView, ChangeView):
     changed_from: the job's owner, if the change came with a file of jobs
     next: the next slot; null: the job or the cluster is paused, nothing is due, or the leader has not computed it yet
     last: outcome of its last slot
+    waits_for: the processes that have outlived the command of a run, which waits for them; missing: there are none
     incumbent: the node that runs the job, in mode standby
     line: the nodes whose turns are next, in mode turns
     in_words: the schedule in plain English; missing if the job has no time-based trigger

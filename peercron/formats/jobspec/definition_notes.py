@@ -11,20 +11,16 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Mode, Overlap
 from peercron.core.model.task_kinds import (
     ApplicationTask,
-    Background,
     CommandTask,
     HttpTask,
     SecretSource,
     Task,
     TcpTask,
-    name_of_copy,
 )
 from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.schedules.in_words import likely_mistake
 from peercron.system.redaction.credentials import without_passwords
-from peercron.system.shell.background import note_on_detached_work
 from peercron.system.shell.escaped_percent import note_on_escaped_percent
-from peercron.system.shell.own_process import note_on_own_process
 from peercron.system.shell.remote_commands import note_on_remote_work
 from peercron.system.shell.script_notes import notes_on_script
 from peercron.system.text.mail_addresses import invalid_address
@@ -48,7 +44,7 @@ def probable_mistakes(definition: Definition) -> Iterator[str]:
     yield from _notes_on_rolling(definition)
     yield from _notes_on_flows(definition)
     if isinstance(task, CommandTask):
-        yield from _notes_on_command(task, definition.key)
+        yield from _notes_on_command(task)
     yield from notes_on_secrets(task)
 
 
@@ -63,7 +59,7 @@ def keys_without_effect(definition: Definition) -> Iterator[str]:
         yield f"mailto: {wrong!r:.80} is not an address like ops@example.org, so the output is not mailed"
 
 
-def _notes_on_command(task: CommandTask, job_key: str) -> Iterator[str]:
+def _notes_on_command(task: CommandTask) -> Iterator[str]:
     key = "shell" if task.shell else "script" if task.script else "command"
     if len(task.argv) == 1 and " " in task.argv[0].strip():
         yield f"command: {task.argv[0]!r:.80} is read as the name of one program; use `shell` for a command line"
@@ -72,15 +68,7 @@ def _notes_on_command(task: CommandTask, job_key: str) -> Iterator[str]:
         yield f"shell: /bin/sh runs this text, and ignores its #! line; write `script` instead of `shell`{more}"
     if note := note_on_remote_work(task.shell or task.argv):
         yield f"{key}: {note}"
-    keeps = task.background is Background.KEEP
-    if note := note_on_detached_work(shell=task.shell, argv=task.argv, script=task.script, keeps_background=keeps):
-        yield f"{key}: {note}"
     if note := note_on_escaped_percent(shell=task.shell, argv=task.argv, script=task.script):
-        yield f"{key}: {note}"
-    name, is_own = name_of_copy(task.script_name, job_key), bool(task.script_name)
-    if note := note_on_own_process(
-        shell=task.shell, argv=task.argv, script=task.script, name=name, has_own_name=is_own
-    ):
         yield f"{key}: {note}"
     if task.script:
         for note in notes_on_script(task.script, name=task.script_name, has_cwd=bool(task.cwd)):

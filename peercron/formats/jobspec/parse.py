@@ -354,6 +354,7 @@ def _allowed_defaults(table: Mapping[str, object], defaults: Mapping[str, object
     skipped |= {"priority"} if not has_pool or mode == Mode.SLICE else set()
     skipped |= {key for key, needed in DEFAULTS_OF_MODE.items() if mode != needed}
     skipped |= {key for key, tasks in KEYS_OF_TASKS.items() if not set(tasks) & table.keys()}
+    skipped |= {"background"} if "container" in table else set()
     skipped |= defaults.keys() - FIELDS_OF_APPLICATION_JOBS if "application" in table else set()
     return {key: value for key, value in defaults.items() if key not in skipped}
 

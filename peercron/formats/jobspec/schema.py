@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Mapping
+from enum import StrEnum
 from functools import cache
 from typing import Annotated, Any, NamedTuple, get_args
 
@@ -22,7 +23,6 @@ from peercron.core.model.policies import (
     Quorum,
     Require,
 )
-from peercron.core.model.task_kinds import Background
 from peercron.formats.jobspec import python_values as values
 from peercron.formats.jobspec.inner_tables import (
     ApplicationTable,
@@ -50,6 +50,14 @@ from peercron.formats.jobspec.keys import InPython, Key, split_annotation
 #: The tasks that start a program on the node.
 _COMMANDS = ("command", "shell", "script", "script_file")
 _NOT_BLANK = {"pattern": r"\S"}
+
+
+class BackgroundWord(StrEnum):
+    """The word for the `Background` of the same name."""
+
+    WAIT = "wait"
+    KILL = "kill"
+    KEEP = "keep"
 
 
 class JobTable(Table):
@@ -368,7 +376,7 @@ class JobTable(Table):
             section="Task",
             example='"dump.sh"',
             beside=('script = "basename $0"',),
-            default_text="the name of `script_file`, or else of the job",
+            default_text="the name of `script_file`, or else one like `job-5f3a9c01`",
             in_defaults=False,
             within_team=True,
             since=6,
@@ -451,16 +459,15 @@ class JobTable(Table):
         ),
     ] = None
     background: Annotated[
-        Background | None,
+        BackgroundWord | None,
         Key(
-            "what happens to processes that still run when the [command "
-            "exits](run-rules.md#the-processes-of-a-run); if a `shell` line ends with `&`, the run waits for "
-            "that background work before `kill` applies",
+            "what happens to the [processes that outlive the command](run-rules.md#the-processes-of-a-run): the run "
+            "waits for them, kills them, or ends and lets them go on",
             section="Task",
-            example='"keep"',
-            beside=('shell = "/srv/start.sh"',),
-            default_text='`"kill"`',
-            tasks=_COMMANDS,
+            example='"kill"',
+            beside=('shell = "tunnel & backup.sh"',),
+            default_text='`"wait"`',
+            tasks=(*_COMMANDS, "container"),
             within_team=True,
             since=3,
             python=None,

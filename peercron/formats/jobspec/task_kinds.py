@@ -52,6 +52,7 @@ from peercron.formats.jobspec.references import (
 from peercron.formats.jobspec.schema import KEYS_OF_TASKS, TASK_KEYS, JobTable, fields_of
 from peercron.formats.jobspec.scripts import checked_script
 from peercron.system.redaction.credentials import shown_address
+from peercron.system.shell.inner_shells import flaw_of_inner_shells
 from peercron.units import format_size, parse_size
 
 #: peercron sets the variables with this prefix. They tell a process which run it belongs to, so jobs must not set them.
@@ -97,7 +98,7 @@ def render_task(task: Task) -> dict[str, Any]:
             table |= _render_environment(env) | _render_env_file(task.env_file)
             table |= {key: text for key, text in (("user", user), ("cwd", cwd)) if text}
             table |= ({"shared_data": True} if task.shares_data else {}) | _render_memory_max(memory_max_bytes)
-            return table | ({} if background is Background.KILL else {"background": str(background)})
+            return table | ({} if background is Background.WAIT else {"background": background.name.lower()})
         case ClassTask(target, env, cwd, memory_max_bytes):
             table = {"class": target} | _render_environment(env) | ({"cwd": cwd} if cwd else {})
             return table | _render_env_file(task.env_file) | _render_memory_max(memory_max_bytes)
@@ -132,14 +133,16 @@ def _command(table: JobTable, add_problem: AddProblem) -> CommandTask:
     _check_cwd(table, add_problem)
     if table.shared_data is not None and not table.user and table.container is None:
         add_problem("shared_data", "allowed only with user or container; a job as the node's user always has the data")
-    return CommandTask(
+    if table.background == "keep" and table.container is not None:
+        add_problem("background", "must be wait or kill with container, because no process outlives its container")
+    task = CommandTask(
         argv,
         shell,
         _environment(table, add_problem),
         table.cwd or "",
         table.user or "",
         _memory_max(table, add_problem),
-        table.background or Background.KILL,
+        Background[table.background.name] if table.background else Background.WAIT,
         container=read_container(table.container) if table.container is not None else None,
         env_file=_env_file(table, add_problem),
         script=_script(table, add_problem),
@@ -147,6 +150,9 @@ def _command(table: JobTable, add_problem: AddProblem) -> CommandTask:
         script_name=(table.script_name or "") if table.script else "",
         shares_data=bool(table.shared_data),
     )
+    if flaw := flaw_of_inner_shells(task):
+        add_problem("container" if task.container else "shell" if shell else "command" if argv else "script", flaw)
+    return task
 
 
 def _script(table: JobTable, add_problem: AddProblem) -> str:

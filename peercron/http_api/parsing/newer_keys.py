@@ -9,7 +9,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.older_levels import definition_for_level
 from peercron.core.feature_level import objection
-from peercron.core.model.task_kinds import CommandTask, HttpTask
+from peercron.core.model.task_kinds import Background, CommandTask, HttpTask
 from peercron.core.reasons import words
 from peercron.errors import Refused
 from peercron.formats.jobspec.parse import JobSpec
@@ -19,7 +19,7 @@ from peercron.views.missing_members import with_missing_members
 
 def refuse_newer_keys(state: ClusterState, command: ApplyJobs) -> None:
     """Raise Refused if the command has a key of a job that the cluster's feature level lacks."""
-    if state.level < JOB_KEYS["shared_data"].since and (name := next(_token_keys(command), "")):
+    if state.level < JOB_KEYS["shared_data"].since and (name := next(_newer_keys(command), "")):
         raise Refused("unsupported", with_missing_members(state, words(objection(state, command, name=name))))
 
 
@@ -32,9 +32,11 @@ def spec_for_level(state: ClusterState, spec: JobSpec) -> JobSpec:
     return replace(spec, definition=definition, notes=(*spec.notes, note))
 
 
-def _token_keys(command: ApplyJobs) -> Iterator[str]:
+def _newer_keys(command: ApplyJobs) -> Iterator[str]:
     for definition in command.definitions:
         if isinstance(definition.task, CommandTask) and definition.task.shares_data:
             yield f"job {definition.key}: shared_data"
+        if isinstance(definition.task, CommandTask) and definition.task.background is Background.KILL:
+            yield f'job {definition.key}: background = "kill"'
         if isinstance(definition.task, HttpTask) and definition.task.shares_token:
             yield f"job {definition.key}: http.send_token = true"

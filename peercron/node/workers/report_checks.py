@@ -89,7 +89,9 @@ def _check_attempt(state: ClusterState, worker: Worker, report: AttemptReport, n
     # The worker uses only the value that is committed, so a smaller one than it has asked for is safe.
     report = replace(report, lost_after_ms=min(report.lost_after_ms, lost_after_range(state, run).longest_ms))
     if isinstance(report, AttemptStarted):
-        if attempt.state is AttemptState.STARTED and not (report.is_running and awaits_start(state, run)):
+        report = replace(report, waits_for=report.waits_for[:REASON_LENGTH_MAX])
+        is_news = report.waits_for not in ("", attempt.waits_for) or (report.is_running and awaits_start(state, run))
+        if attempt.state is AttemptState.STARTED and not is_news:
             return Done(state.index, report.token)
         report = replace(report, started_ms=_possible_ms(report.started_ms, attempt, now_ms))
     elif attempt.state is AttemptState.STARTED and report.lost_after_ms <= attempt.lost_after_ms:

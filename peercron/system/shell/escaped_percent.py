@@ -7,10 +7,9 @@ from functools import lru_cache
 from typing import Final
 
 from peercron.first_use import lazy_pattern
-from peercron.system.shell.background import SH_LIKE
 from peercron.system.shell.remote_commands import NESTING_MAX
 from peercron.system.shell.scripts import interpreter_of
-from peercron.system.shell.words import Program, program_of, programs_in, shell_and_line
+from peercron.system.shell.words import SH_LIKE, Program, program_of, programs_in, shell_and_line
 
 _ESCAPED: Final = lazy_pattern(r"(?<!\\)\\%")
 #: Programs that print or send the backslash. For others, such as grep, ssh and psql, it is harmless or has a meaning.

@@ -93,9 +93,7 @@ _FIRST_LINES: Final = {
     "ruby": re.compile(r"(?:require|puts) ['\"]"),
     "php": re.compile(r"<\?php"),
 }
-_BASH: Final = lazy_pattern(
-    r"\s\[\[ |\n(?:source|declare|shopt|function) |\n\w+=\(| [<>]\(|<<<|&>|o pipefail|BASH_SOURCE"
-)
+_BASH: Final = lazy_pattern(r"\s\[\[ |\n(?:source|declare|shopt|function) |\n\w+=\(| [<>]\(|<<<|o pipefail|BASH_SOURCE")
 
 
 @lru_cache(maxsize=16)  # many jobs of a file may share a long script
@@ -114,8 +112,8 @@ def _notes(script: str, *, name: str, has_cwd: bool) -> Iterator[str]:
         )
     if number := _OWN_FOLDER.line_in(code):
         yield (
-            f"line {number} looks for files beside the script, but each run has a copy in a new, empty folder, and "
-            "only the last runs keep what they write there; use absolute paths"
+            f"line {number} looks for files beside the script, but each run has a copy in a new, empty folder; "
+            "use absolute paths"
         )
     elif not has_cwd and (number := _RELATIVE_PATH.line_in(_before_cd(code))):
         yield (

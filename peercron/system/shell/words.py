@@ -9,8 +9,9 @@ from itertools import dropwhile, pairwise
 from typing import Final, NamedTuple
 
 from peercron.first_use import dataclass, lazy_pattern
-from peercron.system.shell.background import SH_LIKE
 
+#: Shells with the syntax of sh.
+SH_LIKE: Final = ("sh", "ash", "bash", "dash", "ksh", "mksh", "zsh")
 #: Only the beginning of a longer text is read, because a node must not pause for long.
 TEXT_CHARS_MAX: Final = 12_000
 #: Stands in a word for the output of a command.

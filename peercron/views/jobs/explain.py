@@ -233,7 +233,9 @@ def _live_runs(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
         if attempt is not None:
             where = name_of(state, attempt.member)
             cancelled = "; the run is being cancelled" if run.cancel_requested else ""
-            yield f"run {run.id} has been running on {where} since {_local_time(job, attempt.assigned_ms)}{cancelled}"
+            waits = f"; its command has exited, and it waits for {attempt.waits_for}" * bool(attempt.waits_for)
+            since = _local_time(job, attempt.assigned_ms)
+            yield f"run {run.id} has been running on {where} since {since}{waits}{cancelled}"
         else:
             until = f" until {_local_time(job, run.not_before_ms)}" if run.not_before_ms > state.now_ms else ""
             more = f", like {len(others)} more" if others else ""

@@ -257,13 +257,6 @@ NOTES: Final = {
         'container = {image = "…", command = […]}',
         [('shell = "docker run app work"', IT), ('"…"', '"app"'), ("…", '"work"')],
     ),
-    "&>": Case(job('shell = "work &> /tmp/log"'), "> FILE 2>&1", [("&> /tmp/log", IT), ("FILE", "/tmp/log")]),
-    "a line that ends with &": Case(job('shell = "work &"'), "remove the &", [(" &", "")]),
-    "a URL with &": Case(job('shell = "curl h/?a=1&b=2"'), "quote a URL", [("h/?a=1&b=2", "'h/?a=1&b=2'")]),
-    "setsid": Case(job('shell = "setsid work &"'), "remove setsid and &", [("setsid work &", "work")]),
-    "a daemon": Case(job('shell = "work &"'), 'background = "keep"', [f"+{IT}"], {"background": "keep"}),
-    "& in a script": Case(job('script = "#!/bin/sh\\nwork &"'), "wait", [("work &", f"work &\\n{IT}")]),
-    "a daemon in a script": Case(job('script = "#!/bin/sh\\nwork &"'), 'background = "keep"', [f"+{IT}"]),
     "a script without #!": Case(job('script = "import os"'), "#!/usr/bin/env python3", [("import", f"{IT}\\nimport")]),
     "a relative path": Case(job('script = "#!/bin/sh\\n./work"'), "cwd", [f'+{IT} = "/srv"']),
     "the folder of a script": Case(

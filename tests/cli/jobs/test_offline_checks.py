@@ -70,7 +70,6 @@ def test_a_hint_with_an_instant_can_be_pasted(run, tmp_path, schedule):
 @pytest.mark.parametrize(
     ("keys", "note"),
     [
-        ('shell = "pgrep -f dump || dump"', "shell: `pgrep` finds"),
         ("shell = 'date \"+\\%F\"'", "shell: `date` gets the backslash"),
         ('shell = "true"\nschedule = "0 9-5 * * *"', "schedule: 9-5 runs through the night"),
         ('shell = "true"\nenv = {A = "${TOKEN}"}', "env.A: ${TOKEN} is passed as it stands"),

@@ -153,13 +153,13 @@ async def test_memory_max_ends_the_container(node, podman, engine):
     assert (result.outcome, outcome_code("failed", result.reason)) == (AttemptState.FAILED, "memory_max")
 
 
-async def test_a_child_that_is_killed_for_memory_gives_a_note_or_a_failure(node, podman, engine):
+async def test_a_child_that_is_killed_for_memory_fails_the_attempt(node, podman, engine):
     """The kernel kills only the child, or on some hosts all processes of the container."""
     if engine is Engine.DOCKER and int(podman.call("version", "--format={{.Version}}").partition(".")[0]) < 5:
         pytest.skip("before version 5, podman's API does not report a lack of memory as the daemon of docker does")
     result = await node.run(node.task("(a=x; while [ ${#a} -lt 200000000 ]; do a=$a$a; done) | cat", memory=32 << 20))
     assert "memory_max" in result.reason
-    assert result.reason.startswith("note: ") is (result.outcome is AttemptState.SUCCEEDED)
+    assert result.outcome is AttemptState.FAILED
 
 
 async def test_a_fork_beyond_processes_max_fails_in_the_container(node):

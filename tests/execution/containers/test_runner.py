@@ -18,11 +18,8 @@ from peercron.execution.constants import CONTAINER_KILL_LEAD_S, REASON_CHARS_MAX
 from peercron.execution.containers import leftovers, removal
 from peercron.execution.containers.arguments import ENV_LINE_BYTES_MAX
 from peercron.execution.containers.engine import Engine
-from peercron.execution.containers.runner import Report
-from peercron.execution.containers.watch import ContainerWatch
 from peercron.execution.lease import Deadlines, attempt_deadlines
 from peercron.execution.memory_folder import create_memory_folder
-from peercron.system.redaction.masking import NO_MASK
 from tests.execution.containers.conftest import below_guardian, task
 from tests.execution.shepherd.test_unwritable_disk import mount
 from tests.polling import until
@@ -122,7 +119,7 @@ async def test_a_lack_of_memory_is_the_reason_of_its_own_attempt_only(node, engi
     engine.make(sign)
     killed = await node.run(task("true", memory=32 << 20))
     assert outcome_code(killed.outcome, killed.reason) == "memory_max"
-    assert (await node.run(task("true"))).reason == "exit code 24"
+    assert (await node.run(task("true"))).reason.endswith("the host lacked memory")
     (engine.folder / sign).unlink()
     assert (await node.run(task("true", memory=32 << 20))).reason == "exit code 24"
     assert not list(node.data_dir.glob("**/*.container*"))
@@ -130,7 +127,7 @@ async def test_a_lack_of_memory_is_the_reason_of_its_own_attempt_only(node, engi
 
 @pytest.mark.processes
 @pytest.mark.parametrize("sign", ["oom-by-state", "oom-by-file"])
-async def test_a_container_that_succeeds_although_a_process_was_killed_for_memory_gets_a_note(node, engine, sign):
+async def test_a_container_fails_if_any_of_its_processes_was_killed_for_memory(node, engine, sign):
     engine.make("succeed")
     assert (await node.run(task("true"))).reason == ""
     engine.make(sign)
@@ -138,28 +135,20 @@ async def test_a_container_that_succeeds_although_a_process_was_killed_for_memor
     (engine.folder / "succeed").unlink()
     results.append(await node.run(task("true"), success_codes=(24,)))
     for each in results:
-        assert (each.outcome, each.reason[:23]) == (AttemptState.SUCCEEDED, "note: the kernel killed")
+        assert each.outcome is AttemptState.FAILED
     assert ["memory_max" in each.reason for each in results] == [True, False, False]
 
 
 @pytest.mark.processes
 @pytest.mark.parametrize(
-    ("line", "advice"), [("backup &", "remove the &"), ("backup &> log", "> FILE 2>&1"), ("a & b & wait", "")]
+    ("line", "advice"), [("backup &", "add `wait`"), ("backup &> log", "> FILE 2>&1"), ("a & b & wait", "")]
 )
-async def test_a_container_that_ends_before_its_work_in_the_background_gets_a_note(node, engine, line, advice):
+async def test_a_stored_container_that_would_end_before_its_work_does_not_start(node, engine, line, advice):
     engine.make("succeed")
     for each in (task(line), task(line, entrypoint="sh", command=("-c", line))):
         result = await node.run(each)
-        assert (result.outcome, result.reason.startswith("note: ")) == (AttemptState.SUCCEEDED, bool(advice))
+        assert result.outcome is (AttemptState.FAILED if advice else AttemptState.SUCCEEDED)
         assert advice in result.reason
-
-
-@pytest.mark.parametrize(("status", "mark"), [(0, "note: "), (1 << 8, "")])
-def test_a_container_that_stays_after_a_success_is_a_note(tmp_path, status, mark):
-    watch = ContainerWatch({"key": "7"}, str(tmp_path), NO_MASK)
-    watch.report = Report(stays="container a may be left")
-    report = {"status": status, "ended_at": 1.0, "never_started": False, "why": "", "failure": "", "left_behind": ""}
-    assert watch.complete(report)["container_stays"] == f"{mark}container a may be left"
 
 
 @pytest.mark.processes

@@ -37,7 +37,6 @@ SUCCESS: dict[str, Any] = {
     "code": None,
     "output_tail": "done",
     "output_lost": "",
-    "left_behind": "",
     "never_started": False,
     "result": "",
     "result_dropped": "",

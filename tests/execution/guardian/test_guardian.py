@@ -547,4 +547,17 @@ def test_the_number_of_attempts_that_leave_processes_behind_is_limited(
     host.launch(5.0, "third", background=True)
     host.run(6.0)
     why = "not started: the node already has 1 attempts that left processes in the background"
-    assert host.results()[2:] == [(3.0, "second", "lost", why)]
+    assert [(*each[:3], each[3][: len(why)]) for each in host.results()[2:]] == [(3.0, "second", "lost", why)]
+
+
+def test_at_the_limit_only_the_job_that_leaks_daemons_is_refused(
+    host: GuardianInManualTime, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(guardians, "BACKGROUND_MAX", 1)
+    host.launch(1.0, "first", attempt={"job_key": "agent"})
+    host.report(1.5, 1, **SUCCESS | {"idle": False, "is_released": True})
+    host.launch(2.0, "again", attempt={"job_key": "agent"})
+    host.launch(2.0, "mended", attempt={"job_key": "agent"}, kills_background=True)
+    host.launch(2.0, "other", attempt={"job_key": "backup"})
+    host.run(3.0)
+    assert [each[1:3] for each in host.results()] == [("first", "succeeded"), ("again", "lost")]

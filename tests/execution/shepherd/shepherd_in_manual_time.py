@@ -61,6 +61,9 @@ class ShepherdInManualTime:
         self.folder = folder
         #: Names of the living processes below the shepherd, by pid. The command is not among them.
         self.left: dict[int, str] = {}
+        #: The processes that have left the command's session.
+        self.daemons: set[int] = set()
+        self._names: dict[int, str] = {}
         self.can_spawn = True
         #: Environment variables of the spawned command. The key "mark" has the mark by which its processes are found.
         self.spawned: dict[str, str] = {}
@@ -114,7 +117,9 @@ class ShepherdInManualTime:
         monkeypatch.setattr(termination, "descendants", lambda _: _processes({*self._children, *self.left}))
         monkeypatch.setattr(termination, "is_running", lambda process: process.pid in {*self._children, *self.left})
         monkeypatch.setattr(termination, "catches", lambda *_: False)
-        monkeypatch.setattr(host_processes, "name_of", lambda process: self.left[process.pid])
+        monkeypatch.setattr(host_processes, "name_of", lambda process: (self._names | self.left)[process.pid])
+        monkeypatch.setattr(host_processes, "exited_child", self._exited_child)
+        monkeypatch.setattr(host_processes, "session_of", lambda pid: 1 if pid in self.daemons else COMMAND)
         monkeypatch.setattr(termination, "send_signal_to_all", self._signal_all)
         monkeypatch.setattr(termination, "kill_descendants", lambda _: self._record("kernel", signal.SIGKILL))
 
@@ -127,7 +132,7 @@ class ShepherdInManualTime:
 
         def exit_() -> None:
             self._children.discard(pid)
-            self.left.pop(pid, None)
+            self._names[pid] = self.left.pop(pid, "")
             self._exited.append((pid, status))
             if not self._children and not self.left:
                 self.close_pipes()
@@ -212,12 +217,13 @@ class ShepherdInManualTime:
         os.set_blocking(self.go, False)
         return COMMAND
 
-    def _wait_for_child(self, _pid: int, _options: int) -> tuple[int, int, Usage]:
-        if self._exited:
-            return (*self._exited.popleft(), Usage())
-        if not self._children and not self.left:
+    def _exited_child(self) -> int:
+        if not (self._exited or self._children or self.left):
             raise ChildProcessError
-        return 0, 0, Usage()
+        return self._exited[0][0] if self._exited else 0
+
+    def _wait_for_child(self, _pid: int, _options: int) -> tuple[int, int, Usage]:
+        return (*self._exited.popleft(), Usage())
 
     def _signal_all(self, processes: Iterable[Process], signum: int) -> None:
         if processes:

@@ -1,23 +1,27 @@
-"""A line that ends by putting its work into the background is waited for."""
+"""A run waits for the processes that stay in its session, and fails if one of them fails."""
 
 from __future__ import annotations
 
 import os
-import shutil
+import signal
+import sys
+from contextlib import contextmanager
 
 import pytest
 
-from peercron.cli.jobs.crontab.entries import Entry
-from peercron.cli.jobs.crontab.tasks import command_of
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import Background, CommandTask
+from peercron.core.model.task_kinds import Background, ClassTask, CommandTask
+from peercron.execution.host_processes import send_signal
 from tests.execution.conftest import is_dead
 from tests.polling import until
 
 pytestmark = pytest.mark.processes
 
-#: Is silent for longer than the node waits for processes that a command has left behind.
-WORK = "#!/bin/sh\nsleep 0.5; echo saved; : > done\n"
+#: Is silent for longer than `kill` and `keep` wait for the processes that a command has left behind.
+WORK = "#!/bin/sh\nsleep 0.4; echo saved; : > done; exit ${1:-0}\n"
+#: Leaves a process whose pid is in the file `away`, and goes on when that file is there.
+HELPER = "{} sh -c 'echo $$ > away; exec sleep 60' & until test -s away; do sleep 0.01; done"
+SUCCESS = (AttemptState.SUCCEEDED, "")
 
 
 @pytest.fixture(autouse=True)
@@ -26,98 +30,151 @@ def work(node):
     (node.folder / "work").chmod(0o755)
 
 
+@pytest.fixture
+def waits(node):
+    found = []
+    node.supervisor.on_wait = lambda _run_id, _token, names: found.append(names)
+    return found
+
+
+@contextmanager
+def killed_afterwards(process):
+    try:
+        yield process
+    finally:
+        send_signal(process, signal.SIGKILL)
+
+
 @pytest.mark.parametrize(
     "task",
     [
-        {"shell": "./work &> log"},
-        {"shell": "./work &>> log || echo failed"},
-        {"shell": "./work &"},
-        {"shell": "nohup ./work > log 2>&1 & # at night"},
-        {"shell": "(./work &) > /dev/null"},
-        {"shell": "timeout 60 ./work | cat &"},
-        {"shell": "setsid ./work &"},
-        {"shell": "setsid -f ./work"},
-        {"shell": "flock lock -c './work &'"},
-        {"shell": "./work http://localhost/?a=1&b=2"},
-        {"argv": ("sh", "-c", "./work &> log")},
-        {"argv": ("bash", "-c", "./work & disown")},
-        {"shell": "for each in 1 2; do\n  ./work &\ndone\n"},
-        {"script": "#!/bin/sh\ncd .\n./work &> log\n"},
+        {"script": "#!/bin/sh\necho dumped > dump\n./work &\n"},
+        {"argv": ("sh", "-c", 'eval "$0"', "(./work > /dev/null 2>&1 ; : > finish) > /dev/null 2>&1 &")},
+        {"shell": "./work & echo started"},
+        {"shell": "(sleep 0.2; ./work & exit) &"},
+        {"script": "#!/bin/bash\nexec > >(sleep 0.2; ./work)\n"},
     ],
-    ids=lambda task: repr(*task.values()),
+    ids=["a script that ends with &", "as Laravel", "before other work", "in a second step", "a slow filter"],
 )
-async def test_the_work_of_the_line_is_done_when_it_succeeds(node, task):
+async def test_work_in_the_background_is_done_when_the_run_succeeds(node, task):
     result = await node.run(CommandTask(**task, cwd=str(node.folder)))
-    assert (result.outcome, result.reason, (node.folder / "done").exists()) == (AttemptState.SUCCEEDED, "", True)
+    assert (result.outcome, result.reason, (node.folder / "done").exists()) == (*SUCCESS, True)
 
 
 async def test_the_output_of_the_work_is_that_of_the_run(node):
-    assert (await node.run("./work &")).output_tail == "saved\n"
+    assert (await node.run("echo first; ./work &")).output_tail == "first\nsaved\n"
 
 
-async def test_a_failure_in_the_background_gets_a_note_and_keeps_the_exit_code_of_the_shell(node):
-    result = await node.run("(./work; exit 3) &")
-    assert (result.outcome, result.exit_code) == (AttemptState.SUCCEEDED, 0)
-    assert result.reason.startswith("note: the work in the background ended with exit code 3,")
+@pytest.mark.parametrize(
+    ("shell", "code", "reason"),
+    [
+        ("./work 3 &", 3, "exit code 3: work failed in the background"),
+        ("(./work 3 &); until test -e done; do sleep 0.1; done; sleep 0.1", 3, "exit code 3: work failed in the"),
+        ("./work 3 &\ncode=$?; wait; exit $code", 3, "exit code 3: work failed in the background"),
+        ("sh -c './work; kill -SEGV $$' &", None, "killed by signal SIGSEGV: sh failed in the background"),
+        ("./work 3 & exit 4", 4, "exit code 4"),
+    ],
+    ids=["after the command", "before its end", "an old import", "a crash", "the command's own failure comes first"],
+)
+async def test_a_failure_in_the_background_fails_the_run(node, shell, code, reason):
+    result = await node.run(shell)
+    assert (result.outcome, result.exit_code, result.reason[: len(reason)]) == (AttemptState.FAILED, code, reason)
+    assert (node.folder / "done").exists()
 
 
-@pytest.mark.parametrize("line", ["(./work; exit 3) &", "sh -c './work; exit 3' &> log"])
-async def test_the_wait_of_an_imported_line_hides_no_failure(node, line):
-    result = await node.run(command_of(Entry(1, "@daily", "", line), "").task["shell"])
-    assert result.reason.startswith("note: the work in the background ended with exit code 3,")
-
-
-async def test_an_imported_line_still_waits_for_work_that_it_does_not_end_with(node):
-    result = await node.run(command_of(Entry(1, "@daily", "", "./work & echo started"), "").task["shell"])
-    assert (result.reason, result.output_tail) == ("", "started\nsaved\n")
-
-
-async def test_the_timeout_counts_for_the_work_in_the_background(node):
-    result = await node.run("sleep 60 &", timeout_ms=300)
-    assert (result.outcome, result.reason) == (AttemptState.TIMED_OUT, "timed out after 0.3 s")
-
-
-async def test_a_cancel_ends_the_work_in_the_background(node):
-    key = node.launch("sh -c 'while kill -0 $0; do :; done 2> /dev/null; echo $$ > away; exec sleep 60' $$ &")
-    away = await node.process("away")
-    node.supervisor.stop(*key, "enough")
-    assert ((await node.result(key)).outcome, is_dead(away)) == (AttemptState.CANCELLED, True)
-
-
-async def test_work_in_the_background_that_exceeds_memory_max_fails_the_run(node):
-    shell = f"{shutil.which('python3')} -c 'import time; kept = b\"x\" * (200 << 20); time.sleep(60)' &"
-    result = await node.run(CommandTask(shell=shell, memory_max_bytes=64 << 20))
-    assert (result.outcome, result.reason) == (AttemptState.FAILED, "needed more than 64 MiB of memory (memory_max)")
+async def test_the_jobs_codes_of_success_count_for_the_background_too(node):
+    result = await node.run("./work 24 &", success_codes=(24,))
+    assert (result.outcome, result.reason) == SUCCESS
 
 
 @pytest.mark.parametrize(
     "shell",
     [
-        "(setsid sh -c ': > up; exec sleep 60' &); until test -e up; do :; done; ./work &",
-        "(./work; sleep 60 & exit) &",
+        "sleep 60 & ./work; kill $!",
+        "sleep 60 & ./work; kill -9 $!",
+        "sleep 60 & trap 'kill $!' EXIT; ./work",
+        "sleep 60 & trap 'trap \"\" TERM; kill 0' EXIT; ./work",
+        "(sleep 60 & echo $! > pid); ./work; kill -HUP $(cat pid)",
+        "(trap 'sleep 0.3; exit 143' TERM; while :; do sleep 0.1; done) & ./work; kill $!",
+        "(sleep 60 & sleep 1.2; ./work; kill -9 $!) &",
+        "(yes &) | ./work",
     ],
-    ids=["an agent that an earlier command has started", "a process that the work leaves behind"],
 )
-async def test_only_the_work_is_waited_for(node, shell):
+async def test_a_helper_that_the_script_kills_is_no_failure(node, shell):
     result = await node.run(shell)
-    assert (node.folder / "done").exists()
-    assert result.reason.startswith("the node ended 1 process (sleep) that outlived the command")
+    assert (result.outcome, result.reason, (node.folder / "done").exists()) == (*SUCCESS, True)
+
+
+@pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGKILL])
+async def test_the_wait_is_announced_and_work_that_somebody_else_kills_fails_the_run(node, waits, signum):
+    key = node.launch(HELPER.format(""), kill_grace_ms=100)
+    away = await node.process("away")
+    await until(lambda: waits)
+    send_signal(away, signum)
+    result = await node.result(key)
+    assert (waits, result.outcome) == (["sleep"], AttemptState.FAILED)
+    assert result.reason == f"killed by signal {signum.name}: sleep failed in the background"
+
+
+@pytest.mark.parametrize("start", ["setsid", "sleep 0.3 && exec setsid"])
+async def test_a_daemon_lives_on(node, start):
+    result = await node.run(f"({start} sh -c 'echo $$ > away; exec sleep 60') &")
+    with killed_afterwards(await node.process("away")) as away:
+        assert (result.outcome, result.reason, is_dead(away)) == (*SUCCESS, False)
+
+
+async def test_a_daemon_that_fails_is_no_failure_of_the_run(node):
+    result = await node.run("setsid -f ./work 3; until test -e done; do sleep 0.1; done; sleep 0.1")
+    assert (result.outcome, result.reason) == SUCCESS
+
+
+async def test_the_timeout_ends_the_work_and_the_daemons(node):
+    key = node.launch(f"{HELPER.format('setsid')}; sleep 60 &", timeout_ms=1_500)
+    away, result = await node.process("away"), await node.result(key)
+    assert (result.outcome, result.reason, is_dead(away)) == (AttemptState.TIMED_OUT, "timed out after 1.5 s", True)
+
+
+async def test_a_cancel_ends_the_work(node, waits):
+    key = node.launch(HELPER.format(""))
+    away = await node.process("away")
+    await until(lambda: waits)
+    node.supervisor.stop(*key, "enough")
+    assert ((await node.result(key)).outcome, is_dead(away)) == (AttemptState.CANCELLED, True)
+
+
+async def test_work_that_exceeds_memory_max_fails_the_run(node):
+    shell = f"{sys.executable} -c 'import time; kept = b\"x\" * (200 << 20); time.sleep(60)' &"
+    result = await node.run(CommandTask(shell=shell, memory_max_bytes=64 << 20))
+    assert (result.outcome, result.reason) == (AttemptState.FAILED, "needed more than 64 MiB of memory (memory_max)")
+
+
+@pytest.mark.parametrize("start", ["", "setsid"])
+async def test_kill_ends_a_tunnel_and_a_daemon_with_the_command(node, start):
+    shell = f"{HELPER.format(start)}; ./work"
+    key = node.launch(CommandTask(shell=shell, cwd=str(node.folder), background=Background.KILL))
+    away, result = await node.process("away"), await node.result(key)
+    assert (result.outcome, result.reason, is_dead(away)) == (*SUCCESS, True)
+
+
+async def test_keep_does_not_wait(node):
+    os.mkfifo(node.folder / "go")
+    result = await node.run(CommandTask(shell="cat go > got &", cwd=str(node.folder), background=Background.KEEP))
+    assert (result.outcome, result.reason) == SUCCESS
+    (node.folder / "go").write_text("on")
+    await until(lambda: (node.folder / "got").read_text() == "on")
 
 
 @pytest.mark.parametrize(
-    "text",
-    ["sleep 60 &\n./work\nif false; then ./work & fi\n", "setsid -f sleep 60\nsetsid ./work\n"],
-    ids=["a tunnel", "an agent"],
+    ("line", "outcome"),
+    [
+        ("./work", AttemptState.SUCCEEDED),
+        ("./work 3", AttemptState.FAILED),
+        ("./work; sleep 60", AttemptState.TIMED_OUT),
+    ],
 )
-async def test_a_line_whose_work_is_done_does_not_wait_for_its_helper(node, text):
-    result = await node.run(text, timeout_ms=8_000)
-    assert (result.outcome, (node.folder / "done").exists()) == (AttemptState.SUCCEEDED, True)
-    assert result.reason.startswith("the node ended 1 process (sleep) that outlived the command")
-
-
-async def test_a_job_that_keeps_its_background_does_not_wait(node):
-    os.mkfifo(node.folder / "go")
-    result = await node.run(CommandTask(shell="cat go > got &", cwd=str(node.folder), background=Background.KEEP))
-    assert result.reason == "1 process (cat) went on in the background when the command exited"
-    (node.folder / "go").write_text("on")
-    await until(lambda: (node.folder / "got").read_text() == "on")
+async def test_a_python_job_waits_for_the_process_that_it_leaves(node, line, outcome):
+    task = ClassTask("tests.execution.job_classes:LeavesProcess", cwd=str(node.folder))
+    env = {f"PEERCRON_{name}": "1" for name in ("JOB", "RUN_ID", "ATTEMPT", "NODE", "FENCING_TOKEN", "TOKEN")}
+    env |= {"PEERCRON_URL": "http://127.0.0.1:1", "PEERCRON_SLOT": "2026-12-01T10:00:00.000Z", "LINE": line}
+    result = await node.run(task, env=env, timeout_ms=6_000 if outcome is AttemptState.TIMED_OUT else 0)
+    assert (result.outcome, (node.folder / "done").exists()) == (outcome, True), result.reason

@@ -108,17 +108,8 @@ def test_adding_up_the_memory_takes_a_small_share_of_the_time(monkeypatch: pytes
 
 
 @pytest.mark.processes
-async def test_a_filter_that_exceeds_the_limit_after_its_command_gives_a_note(node: Harness) -> None:
+async def test_a_filter_that_exceeds_the_limit_after_its_command_fails_the_run(node: Harness) -> None:
     code = "import sys, time; sys.stdin.read(); kept = b'x' * (200 << 20); time.sleep(60)"
     argv = ("bash", "-c", 'exec > >("$0" -c "$1"); echo rows', sys.executable, code)
     result = await node.run(CommandTask(argv=argv, memory_max_bytes=64 << 20))
-    note = "note: processes that outlived the command needed more than 64 MiB of memory (memory_max), and were killed"
-    assert (result.outcome, result.reason) == (AttemptState.SUCCEEDED, note)
-
-
-def test_a_kill_by_the_kernel_gives_the_note() -> None:
-    limit = MemoryLimit(1 << 20, "")
-    assert (limit.end(), limit.note) == (False, "")
-    limit._group = FakeGroup()
-    assert limit.end()
-    assert "1 MiB" in limit.note
+    assert (result.outcome, result.reason) == (AttemptState.FAILED, "needed more than 64 MiB of memory (memory_max)")

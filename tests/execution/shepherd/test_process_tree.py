@@ -1,4 +1,4 @@
-"""The result of an attempt names processes that outlive its command. `background` decides whether they are ended.
+"""Processes that a job keeps in the background outlive its attempt and the node.
 
 If all processes of peercron are killed at once, the kernel kills each process group of their attempts.
 """
@@ -42,28 +42,24 @@ def left_alive() -> Iterator[list[Process]]:
             os.killpg(process.pid, signal.SIGKILL)
 
 
-async def test_the_reason_names_the_processes_that_were_ended(node: Harness) -> None:
-    result = await node.run("sleep 60 & sleep 61 & echo done")
-    assert (result.outcome, result.exit_code, result.output_tail) == (AttemptState.SUCCEEDED, 0, "done\n")
-    cure = 'background = "keep" prevents this'
-    assert result.reason == f"the node ended 2 processes (sleep) that outlived the command ({cure})"
-
-
 async def test_a_process_that_exits_with_its_command_is_not_left_behind(node: Harness) -> None:
     result = await node.run("sleep 0.03 & exit 3")
     assert result.reason == "exit code 3"
 
 
-async def test_kept_processes_outlive_their_attempt_and_the_node(tmp_path: Path, left_alive: list[Process]) -> None:
+@pytest.mark.parametrize("background", [Background.WAIT, Background.KEEP])
+async def test_a_daemon_outlives_its_attempt_and_the_node(
+    tmp_path: Path, left_alive: list[Process], background: Background
+) -> None:
     harness = Harness(tmp_path)
     await harness.supervisor.start()
     harness.lease(60, 61)
-    task = CommandTask(shell=DAEMON, cwd=str(tmp_path), background=Background.KEEP)
+    task = CommandTask(shell=DAEMON, cwd=str(tmp_path), background=background)
     result = await harness.run(task)
     daemon = await harness.process("away")
     left_alive.append(daemon)
     assert result.outcome is AttemptState.SUCCEEDED
-    assert result.reason.endswith("went on in the background when the command exited")
+    assert result.reason == ""
     assert (await harness.run("echo next")).output_tail == "next\n"
     await harness.supervisor.close(grace_s=0)
     again = harness.new_supervisor()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from peercron.core.model.task_kinds import Background, CommandTask
+from peercron.core.model.task_kinds import CommandTask
 from peercron.system.text.error_lines import find_error_line
 from tests.execution.conftest import Harness
 from tests.polling import until
@@ -34,7 +34,8 @@ async def main(folder, user, script):
     await node.supervisor.start()
     node.supervisor.set_lease(math.inf, math.inf)
     for job in ("db", "files", "db"):
-        task, results = CommandTask(script=script, user=user), '{"a":1}' if "PEERCRON_RESULT" in script else None
+        task = CommandTask(script=script, script_name=job, user=user)
+        results = '{"a":1}' if "PEERCRON_RESULT" in script else None
         result = await node.run(task, payload=b"body", job_key=f"shop/{job}", results=results)
         print(json.dumps([result.output_tail, result.reason]))
     await node.close()
@@ -88,7 +89,7 @@ async def test_the_error_line_is_the_same_in_each_attempt(node: Harness) -> None
         "#!/bin/bash\nset -e\nrsnyc\n": "job: line 3: rsnyc: command not found",
         f"{PYTHON}{{}}['day']\n": "KeyError: 'day'",
     }.items():
-        result = await node.run(CommandTask(script=script), env={"LC_ALL": "C"})
+        result = await node.run(CommandTask(script=script, script_name="job"), env={"LC_ALL": "C"})
         assert find_error_line(result.output_tail).text == line
 
 
@@ -155,33 +156,27 @@ def test_ruby_prints_at_once_without_a_disk(tmp_path: Path, has_shm: bool) -> No
 
 
 @pytest.mark.root
-def test_a_run_says_that_its_kept_files_are_in_memory(tmp_path: Path) -> None:
-    _, reason = run_on_disks(tmp_path, 'date > "$0.log"\n', options="full", has_shm=True)[0]
-    assert " in /dev/shm/peercron-run-" in reason
-    assert "until a reboot" in reason
-
-
-@pytest.mark.root
 @pytest.mark.parametrize("options", ["ro", "full"])
 @pytest.mark.parametrize("path", ["$0", "$(readlink -f $0)"])
-def test_without_any_folder_jobs_have_different_names_and_say_so(tmp_path: Path, options: str, path: str) -> None:
+def test_without_any_folder_jobs_have_different_names(tmp_path: Path, options: str, path: str) -> None:
     db, files, db_again = run_on_disks(tmp_path, f'basename "{path}"\n', options=options, has_shm=False)
     assert db_again[0] == db[0] != files[0]
-    assert db[1].startswith("the script ran under a number instead of its name")
+    assert db[1] == ""
 
 
 @pytest.mark.processes
 async def test_jobs_that_lock_by_their_name_have_a_lock_each(node: Harness) -> None:
-    script, cwd = 'mkdir "$(basename "$0").lock" || exit 0\nbasename "$0"\n', str(node.folder)
-    for name in ("db", "files"):
-        assert (await node.run(CommandTask(script=script, cwd=cwd), job_key=f"shop/{name}")).output_tail == f"{name}\n"
+    script, cwd = 'mkdir "$(basename "$0").lock" 2> /dev/null || exit 0\nbasename "$0"\n', str(node.folder)
+    task = CommandTask(script=script, cwd=cwd)
+    db, files, again = [(await node.run(task, job_key=f"shop/{name}")).output_tail for name in ("db", "files", "db")]
+    assert (bool(db), bool(files), again) == (True, True, "")
     assert (await node.run(CommandTask(script=script, cwd=cwd, script_name="ä b.sh"))).output_tail == "ä b.sh\n"
 
 
 @pytest.mark.processes
 @pytest.mark.parametrize("user", ["", pytest.param("nobody", marks=pytest.mark.root)])
 @pytest.mark.parametrize("place", ["dumps", "../dumps"])
-async def test_a_dump_beside_the_script_is_kept_and_the_run_says_where(node: Harness, place: str, user: str) -> None:
+async def test_a_dump_beside_the_script_is_kept(node: Harness, place: str, user: str) -> None:
     if user and os.geteuid():
         pytest.skip("needs root, to change the user")
     script = f'set -e; cd "$(dirname "$0")"; mkdir -p {place}; cd {place}; echo rows > db.sql; pwd\n'
@@ -189,7 +184,7 @@ async def test_a_dump_beside_the_script_is_kept_and_the_run_says_where(node: Har
     dump = Path(result.output_tail.strip(), "db.sql")
     assert (result.outcome.value, dump.read_text()) == ("succeeded", "rows\n")  # noqa: ASYNC240
     (folder,) = [each for each in dump.parents if each.name.startswith("peercron-run-")]
-    assert result.reason.endswith(f" in {folder}")
+    assert result.reason == ""
     shutil.rmtree(folder)
 
 
@@ -212,18 +207,26 @@ async def test_a_script_that_is_ended_has_its_lines_in_the_log(node: Harness, sc
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("background", Background)
-async def test_a_filter_of_the_output_writes_all_its_lines(node: Harness, background: Background) -> None:
+async def test_a_filter_of_the_output_writes_all_its_lines(node: Harness) -> None:
     script = '#!/bin/bash\nexec > >(while read l; do echo "$(date +%T) $l"; done)\nseq 301\n'
-    result = await node.run(CommandTask(script=script, background=background))
+    result = await node.run(CommandTask(script=script))
     assert (result.output_tail.split()[-1], result.reason) == ("301", "")
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("background", Background)
-async def test_a_timeout_names_the_filter_that_it_ends(node: Harness, background: Background) -> None:
-    script = "#!/bin/bash\nexec > >(while echo more; do sleep 0.1; done)\n"
-    result = await node.run(CommandTask(script=script, background=background), timeout_ms=2_000)
-    assert result.outcome.value == "succeeded"
-    assert result.reason.startswith("the node ended")
-    assert "bash" in result.reason
+@pytest.mark.skipif(not shutil.which("pgrep"), reason="needs pgrep")
+async def test_an_inline_script_that_looks_for_the_name_of_its_job_does_not_find_itself(node: Harness) -> None:
+    name = f"nightdump{os.getpid()}"
+    result = await node.run(CommandTask(script=f"pgrep -f {name} || echo alone\n"), job_key=f"shop/{name}")
+    assert result.output_tail == "alone\n"
+
+
+@pytest.mark.processes
+async def test_the_copy_of_a_script_stays_as_long_as_its_daemon(node: Harness) -> None:
+    os.mkfifo(node.folder / "go")
+    result = await node.run(CommandTask(script='echo "$0"; setsid -f cat go\n', cwd=str(node.folder)))
+    copy = Path(result.output_tail.strip())
+    was_there = os.path.exists(copy)  # noqa: ASYNC240
+    (node.folder / "go").write_text("")
+    await until(lambda: not copy.parents[1].exists())
+    assert was_there

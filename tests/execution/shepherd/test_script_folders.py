@@ -1,17 +1,14 @@
-"""The files that scripts write beside themselves are kept within limits."""
+"""The files that scripts write beside themselves are never deleted."""
 
 from __future__ import annotations
 
 import os
-from itertools import count
 from pathlib import Path
 
 import pytest
 
 from peercron.execution.shepherd import scripts
 from peercron.execution.shepherd.scripts import ScriptFolder, settle_left_folders
-
-SECONDS = count(1)
 
 
 @pytest.fixture(autouse=True)
@@ -26,39 +23,34 @@ def started(job="a", size=None, records="r"):
     return folder
 
 
-def kept(job="a", size=1):
-    path = started(job, size).close()
-    os.utime(path, (0, next(SECONDS)))
-    return Path(path)
+def kept():
+    folder = started(size=1)
+    folder.close()
+    return Path(folder.script_path).with_name("dump")
 
 
 def test_a_folder_without_files_goes_unless_processes_still_use_it(tmp_path):
+    started().close()
+    assert list(tmp_path.iterdir()) == []
     folder = started()
-    Path(folder.script_path).with_name("empty").mkdir()
-    assert (folder.close(), started().close(), list(tmp_path.iterdir())) == ("", "", [])
-    assert Path(started().close(is_in_use=True), "bin/a.sh").exists()
+    folder.close(is_in_use=True)
+    settle_left_folders("r")
+    assert os.path.exists(folder.script_path)
+    folder.close()
+    assert list(tmp_path.iterdir()) == []
 
 
-def test_a_job_displaces_only_its_own_ended_attempts():
-    other, live = kept("b"), started(size=1)
-    folders = [kept() for _ in range(12)]
-    assert [each.exists() for each in folders] == [False] * 2 + [True] * 10
-    assert other.stat().st_mode & 0o777 == 0o700
-    assert os.path.exists(live.script_path)
+def test_each_of_thirteen_dumps_stays():
+    dumps = [kept() for _ in range(13)]
+    assert [each.exists() for each in dumps] == [True] * 13
+    assert (os.listdir(dumps[0].parent), dumps[0].parents[1].stat().st_mode & 0o777) == (["dump"], 0o700)
 
 
-def test_the_newest_folder_stays_whatever_its_size(tmp_path, monkeypatch):
-    monkeypatch.setattr(scripts, "KEPT_BYTES_PER_JOB_MAX", 100)
-    folders = [kept(size=50) for _ in range(3)]
-    assert set(tmp_path.iterdir()) == set(folders[1:])
-    assert [kept(size=500)] == list(tmp_path.iterdir())
-
-
-def test_the_last_folder_of_a_job_goes_last(tmp_path, monkeypatch):
-    monkeypatch.setattr(scripts, "KEPT_MAX", 3)
-    folders = [kept(job) for job in "abbc"]
-    assert [each.exists() for each in folders] == [True, False, True, True]
-    assert {kept("d"), *folders[2:]} == set(tmp_path.iterdir())
+def test_the_only_file_of_a_crashed_attempt_stays_if_it_is_not_the_script():
+    script = Path(started(size=1).script_path)
+    script.unlink()
+    settle_left_folders("r")
+    assert script.with_name("dump").exists()
 
 
 def test_files_outlast_a_crash_and_each_restart():

@@ -48,7 +48,7 @@ def start(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Start]:
 
 def report(**given: Any) -> dict[str, Any]:
     """Return the report of a command that has succeeded at second 5."""
-    fields = {"status": 0, "ended_at": 5.0, "started_ms": None, "output_tail": "", "output_lost": "", "left_behind": ""}
+    fields = {"status": 0, "ended_at": 5.0, "started_ms": None, "output_tail": "", "output_lost": ""}
     fields |= {"why": "", "absent": False, "failure": "", "code": None, "never_started": False, "idle": True}
     return {**fields, "result": "", "result_dropped": "", "cpu_ms": 1_500, "peak_bytes": 2_048, **given}
 
@@ -264,11 +264,13 @@ def test_a_held_command_never_starts_if_the_guardian_dies(start: Start) -> None:
 
 
 def test_only_the_command_determines_the_exit_status(start: Start) -> None:
-    """The shepherd also reaps orphans, and a later child may reuse the pid of the command."""
+    """The shepherd also reaps daemons, and a later child may reuse the pid of the command."""
     attempt = start()
+    attempt.daemons = {8, 9}
     attempt.left = {8: "orphan", 9: "orphan"}
     attempt.exit(2.0, 256, pid=8)
     attempt.exit(5.0)
+    attempt.time.at(5.0, lambda: attempt.daemons.add(COMMAND))
     attempt.exit(5.0, 512)
     attempt.exit(5.0, 512, pid=9)
     assert attempt.run() == report(cpu_ms=6_000)
@@ -384,7 +386,7 @@ def test_the_guardian_decides_when_term_and_kill_are_sent(start: Start) -> None:
     attempt.tell(4.0, kill_at=6.0)
     attempt.exit(6.15625, signal.SIGKILL)
     attempt.exit(6.5, signal.SIGKILL, pid=8)
-    expected = report(status=signal.SIGKILL, ended_at=6.15625, idle=False, cpu_ms=3_000)
+    expected = report(status=signal.SIGKILL, ended_at=6.5, idle=False, cpu_ms=3_000)
     assert attempt.run() == expected
     kills = [(when_s, signal.SIGKILL) for when_s in (6.0, 6.02, 6.06, 6.14, 6.3)]
     assert attempt.log_of("kernel") == [(2.0, signal.SIGTERM), *kills]
@@ -407,24 +409,49 @@ def test_a_shepherd_kills_when_the_lease_ends_if_the_guardian_hangs(start: Start
     assert attempt.log_of("kernel")[0] == (70.0, signal.SIGKILL)
 
 
-def test_processes_that_a_command_leaves_behind_are_ended(start: Start) -> None:
-    attempt = start(grace_s=3)
+def test_kill_ends_the_processes_that_a_command_leaves_behind(start: Start) -> None:
+    attempt = start(grace_s=3, kills_background=True)
     attempt.left = {8: "sleep", 9: "nginx"}
     attempt.exit(5.0)
     attempt.exit(9.0, signal.SIGKILL, pid=8)
     attempt.exit(9.0, signal.SIGKILL, pid=9)
-    found = attempt.run()
-    assert found["left_behind"].startswith("the node ended 2 processes (sleep, nginx) that outlived the command")
-    assert found | {"left_behind": ""} == report(idle=False, cpu_ms=4_500)
+    assert attempt.run() == report(idle=False, cpu_ms=4_500)
     assert attempt.log_of("kernel")[:2] == [(5.1, signal.SIGTERM), (8.1, signal.SIGKILL)]
 
 
-def test_processes_that_exit_soon_after_their_command_are_not_mentioned(start: Start) -> None:
+def test_an_attempt_ends_with_its_session_and_names_what_it_waits_for_ever_more_seldom(start: Start) -> None:
     attempt = start()
-    attempt.left = {8: "sleep"}
+    attempt.left = {8: "gzip", 9: "curl", 10: "upload"}
     attempt.exit(5.0)
-    attempt.exit(5.0625, pid=8)
-    assert attempt.run() == report(cpu_ms=3_000)
+    attempt.exit(20.0, pid=8)
+    attempt.exit(21.0, pid=9)
+    attempt.exit(50.0, pid=10)
+    assert attempt.run() == report(ended_at=50.0, cpu_ms=6_000)
+    waits = [(int(when_s), each["waits_for"]) for when_s, each in attempt.log_of("guardian") if "waits_for" in each]
+    assert waits == [(6, "curl, gzip, upload"), (20, "curl, upload"), (36, "upload")]
+    assert attempt.log_of("kernel") == []
+
+
+@pytest.mark.parametrize(
+    ("oom_kills", "failure"), [(0, ""), (1, "killed by signal SIGKILL: dump failed in the background")]
+)
+def test_a_kill_for_lack_of_memory_is_not_taken_for_the_scripts_own(start, monkeypatch, oom_kills, failure):
+    monkeypatch.setattr(host_processes, "oom_kill_count", lambda: 0)
+    attempt = start()
+    monkeypatch.setattr(host_processes, "oom_kill_count", lambda: oom_kills)
+    attempt.left = {8: "dump"}
+    attempt.exit(4.0, signal.SIGKILL, pid=8)
+    attempt.exit(5.0)
+    assert attempt.run() == report(failure=failure, cpu_ms=3_000)
+
+
+def test_a_process_that_leaves_the_session_is_released(start: Start) -> None:
+    attempt = start()
+    attempt.left = {8: "agent"}
+    attempt.exit(5.0)
+    attempt.time.at(9.0, lambda: attempt.daemons.add(8))
+    found = attempt.run()
+    assert (found["is_released"], 9.0 < found["ended_at"] < 10.2, attempt.kept_background) == (True, True, 1)
     assert attempt.log_of("kernel") == []
 
 
@@ -432,8 +459,7 @@ def test_processes_may_go_on_in_the_background(start: Start) -> None:
     attempt = start(background=True)
     attempt.left = {8: "nginx"}
     attempt.exit(5.0)
-    why = "1 process (nginx) went on in the background when the command exited"
-    assert attempt.run() == report(left_behind=why, idle=False)
+    assert attempt.run() == report(is_released=True, idle=False)
     assert (attempt.kept_background, attempt.death_signal.protected) == (1, [0])
     assert attempt.log_of("kernel") == []
 
@@ -444,7 +470,7 @@ def test_processes_may_go_on_although_the_kernel_has_no_death_signals(start: Sta
     attempt.left = {8: "nginx"}
     attempt.report_exec(1.0)
     attempt.exit(5.0)
-    assert attempt.run()["left_behind"].startswith("1 process (nginx) went on")
+    assert attempt.run()["is_released"]
     assert attempt.kept_background == 1
 
 
@@ -452,18 +478,6 @@ def test_a_command_without_background_processes_leaves_a_reusable_shepherd(start
     attempt = start(background=True)
     attempt.exit(5.0)
     assert attempt.run() == report()
-    assert attempt.kept_background == 0
-
-
-def test_a_background_process_that_exits_during_the_search_is_not_mentioned(
-    start: Start, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    attempt = start(background=True)
-    monkeypatch.setattr(host_processes, "descendants", lambda _: [])
-    attempt.left = {8: "sleep"}
-    attempt.exit(5.0)
-    attempt.exit(5.25, pid=8)
-    assert attempt.run() == report(idle=False, cpu_ms=3_000)
     assert attempt.kept_background == 0
 
 
@@ -483,20 +497,18 @@ def test_a_command_that_needs_too_much_memory_fails(
     attempt.exit(2.5, signal.SIGKILL, pid=8)
     found = attempt.run()
     reason = "needed more than 3 MiB of memory (memory_max)"
-    assert (found["failure"], found["code"]) == (("" if exits_before else reason), None)
+    assert (found["failure"], found["code"]) == (reason, None)
     assert attempt.log_of("kernel")[0] == (2.01, signal.SIGKILL)
 
 
-@pytest.mark.parametrize(("status", "fails"), [(signal.SIGKILL, True), (0, False), (256, False)])
-def test_a_command_fails_if_the_kernel_has_killed_it_for_its_memory(start: Start, status: int, *, fails: bool) -> None:
+@pytest.mark.parametrize("status", [signal.SIGKILL, 0, 256])
+def test_a_command_fails_if_the_kernel_has_killed_any_process_for_its_memory(start: Start, status: int) -> None:
     attempt = start(memory=1 << 20)
     attempt.shepherd._attempt.memory.end = lambda: True  # type: ignore[method-assign]
     attempt.shepherd._attempt.memory.start = lambda _: None  # type: ignore[method-assign]
     attempt.report_exec(0.5)
     attempt.exit(5.0, status)
-    assert attempt.run() == report(
-        status=status, failure="needed more than 1 MiB of memory (memory_max)" if fails else ""
-    )
+    assert attempt.run() == report(status=status, failure="needed more than 1 MiB of memory (memory_max)")
 
 
 @pytest.mark.parametrize("background", [False, True])
@@ -510,7 +522,7 @@ def test_a_process_that_the_kernel_has_killed_with_its_command_has_not_outlived_
     attempt.exit(5.0, signal.SIGKILL)
     attempt.exit(5.5, signal.SIGKILL, pid=8)
     found = attempt.run()
-    assert (found["failure"], found["left_behind"]) == ("needed more than 1 MiB of memory (memory_max)", "")
+    assert found["failure"] == "needed more than 1 MiB of memory (memory_max)"
     assert (attempt.time.now_s, attempt.kept_background) == (5.5, 0)
 
 
@@ -522,12 +534,12 @@ def test_a_process_that_the_kernel_has_killed_with_its_command_has_not_outlived_
     [
         ({"status": 0, "ended_at": BOOT_START_S + 5, "result": "{}"}, {"result": "{}"}),
         (
-            {"status": 256, "ended_at": BOOT_START_S + 5, "kept_folder": "/kept", "is_script_unnamed": True},
-            {"status": 256, "kept_folder": "/kept", "is_script_unnamed": True},
+            {"status": 256, "ended_at": BOOT_START_S + 5},
+            {"status": 256},
         ),
         (
-            {"status": 0, "ended_at": BOOT_START_S + 5, "is_released": True, "left_behind": "nginx"},
-            {"left_behind": "nginx", "idle": False},
+            {"status": 0, "ended_at": BOOT_START_S + 5, "is_released": True},
+            {"is_released": True, "idle": False},
         ),
         ({"status": 9, "ended_at": BOOT_START_S + 5, "failure": ["large", None]}, {"status": 9, "failure": "large"}),
         ({}, {"status": None, "ended_at": math.inf, "why": reasons.SUPERVISOR_KILLED, "idle": False}),

@@ -28,7 +28,9 @@ def test_a_text_is_the_image():
         ({"pull": "sometimes"}, {}, "container.pull: must be"),
         ({}, {"user": "app"}, "use container.user"),
         ({}, {"cwd": "/a"}, "use container.workdir"),
-        ({}, {"background": "keep"}, "background: allowed only with"),
+        ({}, {"background": "keep"}, "background: must be wait or kill"),
+        ({"command": ["sh", "-c", "upload &"]}, {}, "container: the container ends with its shell"),
+        ({"command": ["sh", "-c", "backup &> log && rm a"]}, {"background": "kill"}, "write > FILE 2>&1"),
         ({}, {"shell": "true"}, "give exactly one of"),
     ],
 )

@@ -135,11 +135,15 @@ def test_memory_max_and_background_are_allowed_only_for_tasks_with_processes() -
     task = read_job(PLAIN | {"memory_max": "1GB", "background": "keep"}).definition.task
     assert isinstance(task, CommandTask)
     assert (task.memory_max_bytes, task.background) == (10**9, Background.KEEP)
+    chosen = [read_job(PLAIN | keys).definition.task.background for keys in ({}, {"background": "kill"})]
+    assert chosen == [Background("kill"), Background.KILL] == [Background.WAIT, Background("end")]
     call = {"name": "a", "http": {"url": "http://x/"}}
     assert problems(call | {"memory_max": "1GB"}) == {
         "memory_max": "allowed only with command or shell or script or class or container"
     }
-    assert problems(call | {"background": "keep"}) == {"background": "allowed only with command or shell or script"}
+    assert problems(call | {"background": "keep"}) == {
+        "background": "allowed only with command or shell or script or container"
+    }
 
 
 @pytest.mark.parametrize(

@@ -38,10 +38,6 @@ def crontab() -> None:
 #: The words to print for the result of converting a crontab line. A result that is not listed is printed as it is.
 _RESULT_TEXTS = {"differs": "imported with differences", "cannot": "not imported", "never": "not imported"}
 
-#: A job that starts a daemon needs background = "keep". The conversion sets it for commands such as nohup, but does
-#: not recognize every daemon. So `crontab check` prints this warning if any job lacks the setting.
-_BACKGROUND = 'processes that are still alive when their run ends are killed, unless background = "keep"'
-
 
 def _checked_names(_context: click.Context, _option: click.Parameter, names: tuple[str, ...]) -> tuple[str, ...]:
     """Refuse a wrong name once, instead of for each line of the file."""
@@ -142,8 +138,6 @@ def check(files: tuple[str, ...], explain: bool, **about: Any) -> int:
         for warning in _warnings(each):
             print_message(options, warning)
     _print_notes_on_users(crontabs)
-    if any(job.get("background") != "keep" for job in jobs):
-        print_message(options, _BACKGROUND)
     print_message(options, f"{counted(len(jobs), 'job')}; {counted(cannot, 'line')} cannot be converted")
     return FAILED if cannot else OK
 
@@ -314,7 +308,6 @@ def _rows(crontab_file: CrontabFile) -> Iterator[dict[str, Any]]:
                 "next": None if slot is None else format_instant(slot),
                 "user": job.get("user", ""),
                 "command": line.command,
-                "background": job.get("background", "kill"),
                 "mailto": job.get("mailto", ""),
                 "env": job.get("env", {}),
             }
@@ -337,8 +330,6 @@ def _print_lines(rows: list[dict[str, Any]], *, explain: bool) -> None:
             print_line(f"    command  {row['command']}")
         if row.get("mailto"):
             print_line(f"    mails    its output to {row['mailto']}")
-        if row.get("background") == "keep":
-            print_line("    keeps    processes that the command leaves in the background")
         if explain and row.get("env"):
             print_line(f"    sets     {', '.join(f'{name}={value}' for name, value in row['env'].items())}")
         for note in row["notes"]:

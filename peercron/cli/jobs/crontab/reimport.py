@@ -18,8 +18,8 @@ from typing import Any
 from peercron.cli.jobs.crontab.disabling_command import path_before_disabling
 from peercron.cli.jobs.crontab.entries import FLAGS
 from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.model.task_kinds import WAIT_OF_OLD_IMPORTS
 from peercron.core.names import CRONTAB_OWNER
-from peercron.system.shell.background import WAIT_FOR_ALL
 
 Row = Mapping[str, Any]
 _OLD_SCHEME = CRONTAB_OWNER
@@ -239,7 +239,6 @@ _Work = tuple[str, str, str]
 def _work(job: Row) -> _Work:
     command = job["shell"] if "shell" in job else "\0".join(job.get("command", ()))
     command = _FLAGS_IN_TASK.sub("", command)
-    # Release 0.2.0 wrote backslashes and blanks differently, and did not wait for background processes. Ignore these
-    # differences, so that a job from an import by 0.2.0 is found again.
-    command = " ".join(command.replace(WAIT_FOR_ALL, "").replace("\\\\", "\\").split())
+    # Older releases wrote backslashes, blanks and a wait differently. Ignore that, so that their jobs are found again.
+    command = " ".join(command.replace(WAIT_OF_OLD_IMPORTS, "").replace("\\\\", "\\").split())
     return job.get("namespace", "default"), job.get("user", ""), command

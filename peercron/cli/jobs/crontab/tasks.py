@@ -8,19 +8,13 @@ from pathlib import PurePath
 from typing import Any
 
 from peercron.cli.jobs.crontab.entries import Entry
-from peercron.system.shell.background import SH_LIKE, WAIT_FOR_ALL, starts_background
 from peercron.system.shell.piped_input import command_with_input, script_with_input
 from peercron.system.shell.remote_commands import note_on_remote_work
+from peercron.system.shell.words import SH_LIKE
 
 DEFAULT_SHELL = "/bin/sh"
 #: Maximum length of a command. Debian's cron refuses longer ones.
 _BYTES_MAX = 998
-#: Matches commands that exit but leave a process running: programs such as nohup, and subshells such as `(sync &)`.
-_LEAVES_PROCESSES = re.compile(
-    r"(?:^|[\s;&|(/])"
-    r"(?:nohup|setsid|disown|daemonize|start-stop-daemon|screen\s+-d|tmux\s+new|(?:service\s+|init\.d/)\S+\s+(?:re)?start)\b"
-    r"|(?<!&)&\s*\)"
-)
 #: Characters that word processors write instead of plain quotes, dashes and spaces.
 _TYPOGRAPHIC = re.compile("[\N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}]|(?:^|\\s)[“”„«‘’‚–—](?=\\S)")
 
@@ -40,21 +34,12 @@ class CommandText:
 def command_of(entry: Entry, shell: str) -> CommandText:
     """Return the task for an entry. `shell` is the value of SHELL in the crontab, or "" if it is not set."""
     text, stdin = entry.command_and_input
-    shell, script, differences = shell or DEFAULT_SHELL, text, []
-    like_sh = PurePath(shell).name in SH_LIKE
-    leaves_processes = _LEAVES_PROCESSES.search(text) is not None
-    if starts_background(text, shell):
-        if like_sh and not leaves_processes:
-            script = f"{text}{WAIT_FOR_ALL}"
-            differences.append("the run also waits for processes that the command starts with &")
-        leaves_processes |= not like_sh
+    shell, differences = shell or DEFAULT_SHELL, []
     if entry.carriage_return:
         differences.append("the carriage return at the end of the line is removed; cron passes it to the command")
     if stdin:
         differences.append("the text after the % is piped into the command; write \\% for a plain %")
-    task = _task(script, stdin, shell, like_sh=like_sh)
-    if leaves_processes:
-        task["background"] = "keep"
+    task = _task(text, stdin, shell, like_sh=PurePath(shell).name in SH_LIKE)
     return CommandText(text, task, tuple(differences), _remarks(entry))
 
 

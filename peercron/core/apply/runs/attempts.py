@@ -83,6 +83,13 @@ def attempt_started(state: ClusterState, command: AttemptStarted) -> Verdict:
     run, attempt = live_attempt(state, command.run_id, command.token)
     if run is None or attempt is None:
         return stale_attempt(state, command.run_id, command.token)
+    if command.waits_for:
+        if attempt.state is not AttemptState.STARTED:
+            return refuse(state.index, Refusal.NOT_READY, "attempt_not_started", attempt.n, run.id)
+        attempt = replace(attempt, waits_for=command.waits_for[:REASON_LENGTH_MAX])
+        _store(state, replace(run, attempts=(*run.attempts[:-1], attempt)))
+        state.touch(run.job_uid)
+        return Done(state.index, command.token)
     if command.is_running or (run.definition is not None and run.definition.guarantee is not Guarantee.AT_MOST_ONCE):
         count_start(state, run)
     if attempt.state in UNSTARTED:
@@ -312,7 +319,7 @@ def _end_attempt(state: ClusterState, run: Run, ended: Attempt) -> Run:
         count_start(state, run)
         state.touch_pool(run.definition.pool)
     state.touch(run.job_uid)
-    return replace(run, attempts=(*run.attempts[:-1], ended))
+    return replace(run, attempts=(*run.attempts[:-1], replace(ended, waits_for="") if ended.waits_for else ended))
 
 
 def _is_released(state: ClusterState, run: Run, attempt: Attempt) -> bool:

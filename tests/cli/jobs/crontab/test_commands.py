@@ -212,36 +212,6 @@ def test_text_in_latin_1_is_refused_with_a_hint() -> None:
     assert "line 3: imported" in result.stdout
 
 
-@pytest.mark.parametrize(
-    ("shell", "command", "background", "notes"),
-    [
-        ("/bin/sh", "sync &", None, ("the run also waits for processes that the command starts with &",)),
-        ("/bin/sh", "sync 2>&1 && echo '&'", None, ()),
-        # These commands leave processes in the background on purpose.
-        ("/bin/sh", "service cups restart", "keep", ()),
-        ("/bin/sh", "setsid /srv/daemon &", "keep", ()),
-        ("/bin/sh", "nohup /srv/daemon > /dev/null 2>&1 &", "keep", ()),
-        ("/bin/sh", "(cd /srv && ./daemon &)", "keep", ()),
-        # In sh, the import adds `wait` to such a command. It cannot do that in csh, so the process stays.
-        ("/bin/csh", "sync &", "keep", ()),
-    ],
-)
-def test_a_run_keeps_the_background_processes_that_are_meant_to_stay(
-    shell: str, command: str, background: str | None, notes: tuple[str, ...]
-) -> None:
-    report = convert(f"SHELL={shell}\n@daily {command}\n", Options("UTC"))
-    assert report.jobs[0].get("background") == background
-    assert report.lines[1].notes == notes
-
-
-def test_check_says_which_lines_may_leave_processes_behind() -> None:
-    shown = call("check", "-", "--of-user", stdin=b"@daily service cups restart\n@daily sync\n").stdout
-    first, second = shown.split("line 2")
-    assert "    keeps    processes that the command leaves in the background\n" in first
-    assert "keeps" not in second
-    assert 'processes that are still alive when their run ends are killed, unless background = "keep"' in second
-
-
 @pytest.mark.processes
 def test_a_run_waits_for_its_processes_in_the_background_and_keeps_the_exit_code() -> None:
     import subprocess

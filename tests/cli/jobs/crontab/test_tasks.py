@@ -6,7 +6,7 @@ import pytest
 
 from peercron.alerts.cron_subject import cron_subject
 from peercron.cli.jobs.crontab.entries import Entry
-from peercron.cli.jobs.crontab.tasks import WAIT_FOR_ALL, command_of
+from peercron.cli.jobs.crontab.tasks import command_of
 from peercron.core.model.task_kinds import CommandTask
 
 
@@ -45,30 +45,9 @@ def test_the_input_reaches_the_command_in_every_shell(shell: str, task: dict[str
     assert command_of(Entry(1, "@daily", "", "a%b"), shell).task == task
 
 
-@pytest.mark.parametrize(
-    "command",
-    [
-        "sync &",
-        "sync >/dev/null 2>&1&",
-        "sync & # later",
-        "curl http://a/#top &",
-        "[ $# = 0 ] && sync &",
-        r"echo it\'s &",
-        "sync &> /dev/null",  # Debian's sh reads this as & and >
-    ],
-)
-def test_a_run_waits_for_processes_in_the_background(command: str) -> None:
-    assert command_of(Entry(1, "@daily", "", command), "").task == {"shell": f"{command}{WAIT_FOR_ALL}"}
-
-
-@pytest.mark.parametrize("command", ["a && b", "a 2>&1", "a >&2 <&3", "a # b &", "a '&' \"&\"", r"a \&", "a &> b"])
-def test_other_ampersands_start_nothing_in_the_background(command: str) -> None:
-    assert command_of(Entry(1, "@daily", "", command), "/bin/bash").task == {"command": ["/bin/bash", "-c", command]}
-
-
-@pytest.mark.parametrize("command", ["nohup a &", "a & disown", "(a &)", "service a restart"])
-def test_processes_that_must_live_on_are_kept(command: str) -> None:
-    assert command_of(Entry(1, "@daily", "", command), "").task == {"shell": command, "background": "keep"}
+@pytest.mark.parametrize("command", ["sync &", "sync &> /dev/null", "nohup a &", "(a &)", "service a restart"])
+def test_a_line_with_work_in_the_background_is_imported_as_it_stands(command: str) -> None:
+    assert command_of(Entry(1, "@daily", "", command), "").task == {"shell": command}
 
 
 @pytest.mark.parametrize("shell", ["", "/bin/bash", "/usr/bin/fish"])

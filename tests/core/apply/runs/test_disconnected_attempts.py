@@ -14,7 +14,15 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands.members import ConfirmDown, DrainMember, ExpireSession, OpenSession, StopSession
 from peercron.core.commands.message_queues import PutItem, PutQueue, TakeItem
 from peercron.core.commands.pools import SetPool
-from peercron.core.commands.runs import AttemptReady, CancelRun, ExpireAttempt, ExtendAttempt, RunJob
+from peercron.core.commands.runs import (
+    AttemptFinished,
+    AttemptReady,
+    AttemptStarted,
+    CancelRun,
+    ExpireAttempt,
+    ExtendAttempt,
+    RunJob,
+)
 from peercron.core.limits import BARRIER_MS_MAX, LOST_AFTER_MS_MAX
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, Seat
@@ -25,6 +33,7 @@ from peercron.core.placement.shard_actions import GIVEN_UP
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.attempts.uncertain_attempts import all_disconnected, is_disconnected, moves_at_ms
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import code_of
 from peercron.core.reconciler.assignments import assignments
 from peercron.core.reconciler.attempts import Stop, decide
@@ -115,11 +124,21 @@ def test_a_value_only_grows_and_has_a_limit() -> None:
     assert refused(state, ExtendAttempt(run.id, 1, 60_000)) is Refusal.STALE_TOKEN
 
 
+def test_a_started_attempt_stores_what_it_waits_for_until_it_ends() -> None:
+    state, run = running()
+    started_ms = attempt_of(run).started_ms
+    done(state, AttemptStarted(*key(run), 0, waits_for="x" * 1_000))
+    assert (attempt_of(only_run(state)).waits_for, attempt_of(only_run(state)).started_ms) == ("x" * 512, started_ms)
+    done(state, AttemptFinished(*key(run), AttemptState.SUCCEEDED, NOW, 0))
+    assert [each.waits_for for each in find_run(state, run.id).attempts] == [""]
+
+
 def test_an_attempt_that_has_not_started_gets_no_value() -> None:
     state = two_nodes()
     put(state)
     done(state, RunJob("default/job"))
     assert refused(state, ExtendAttempt(*key(only_run(state)), 10_000)) is Refusal.NOT_READY
+    assert refused(state, AttemptStarted(*key(only_run(state)), 0, waits_for="a")) is Refusal.NOT_READY
 
 
 def test_the_value_is_frozen_while_the_attempt_is_disconnected() -> None:
