@@ -1,5 +1,6 @@
 """The inputs and results of Python steps, and the messages about mistakes in them."""
 
+import asyncio
 from datetime import date
 from enum import IntEnum
 
@@ -91,16 +92,6 @@ def test_a_step_inherits_no_default_that_a_call_may_have_replaced():
 
 
 @pytest.mark.parametrize(
-    ("keys", "warnings"),
-    [({}, 1), ({"flow": {"within": "1h"}}, 1), ({"flow": "queue_all"}, 0), ({"every": "1h"}, 0)],
-)
-def test_a_job_whose_calls_can_lose_their_later_steps_gets_a_warning(caplog, keys, warnings):
-    steps = [job(name=name, after=["first"], overlap="queue_all")(lambda: 0) for name in "ab"]
-    LocalCluster(job(name="first", **keys)(lambda: 0), *steps).close()
-    assert caplog.text.count('flow={"overlap": "queue_all"}') == warnings
-
-
-@pytest.mark.parametrize(
     ("keys", "advice"),
     [
         ({"rate_limit": "100/m"}, 'rate="100/m"'),
@@ -128,3 +119,20 @@ def test_wrong_options_of_a_call_are_explained(cluster):
             send.using(priority="high").enqueue_sync()
         with pytest.raises(TypeError, match=r"send\.using\(group=…\)"):
             send.enqueue_sync(group=3)
+
+
+def test_ten_calls_bill_ten_orders_unless_the_step_says_forbid():
+    billed = []
+
+    async def bill(ctx):
+        await asyncio.sleep(60)
+        billed.append(ctx.results["take"]["order"])
+
+    for keys, expected in (({}, list(range(10))), ({"overlap": "forbid"}, [0])):
+        billed.clear()
+        take = job(name="take")(lambda order: {"order": order})
+        with LocalCluster(take, job(name="bill", after=["take"], **keys)(bill)) as cluster:
+            for order in range(10):
+                take.enqueue_sync(order)
+            cluster.advance("1h")
+        assert billed == expected

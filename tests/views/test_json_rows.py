@@ -180,7 +180,7 @@ def test_a_run_shows_when_its_next_attempt_starts() -> None:
 
 def test_a_slot_without_a_run_can_be_viewed_like_a_run() -> None:
     state = cluster("a")
-    row = put(state)
+    row = put(state, is_forbid_explicit=True)
     fired(state, SLOT)
     skipped = done(state, RunJob("default/job")).value
     view = find_run_view(state, str(skipped))

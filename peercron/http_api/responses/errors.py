@@ -124,7 +124,8 @@ def _routing_problem(error: web.HTTPException, request: web.Request) -> str:
 
 def problem_response(request: web.Request, status: int, error: PeercronError, detail: str) -> web.Response:
     """Return a problem+json response."""
-    headers = {"Retry-After": RETRY_AFTER_S} if error.code in RETRYABLE else {}
+    is_passing = error.code in RETRYABLE or status == HTTPStatus.TOO_MANY_REQUESTS
+    headers = {"Retry-After": RETRY_AFTER_S} if is_passing else {}
     headers |= {"WWW-Authenticate": "Bearer"} if status == HTTPStatus.UNAUTHORIZED else {}
     body = encode_json(problem_of(error, status, detail, request.path))
     return web.Response(status=status, body=body, content_type="application/problem+json", headers=headers)

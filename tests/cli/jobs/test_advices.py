@@ -157,14 +157,6 @@ NOTES: Final = {
         [f'+{IT} = {{gap = "skip"}}'],
         stays="`dst`",
     ),
-    "overlap of a webhook": Case(job("webhook = true"), 'overlap = "queue_all"', [f"+{IT}"], {"overlap": "queue_all"}),
-    "overlap of a step": Case(FIRST + job('after = ["first"]'), 'overlap = "queue_all"', [f"+{IT}"]),
-    "overlap of a step with a queue": Case(
-        FIRST + job('after = ["first"]', 'mode = "queue"', 'queue = "mail"'), 'overlap = "queue_all"', [f"+{IT}"]
-    ),
-    "flows of items": Case(
-        job(AFTER) + job('queue = "mail"', name="first"), 'flow = {overlap = "queue_all"}', [f"+{IT}"]
-    ),
     "a lock for each value": Case(
         job(PER_CUSTOMER, 'params = {customer = "a"}'), 'overlap = "allow"', [f"+{IT}"], {"overlap": "allow"}
     ),

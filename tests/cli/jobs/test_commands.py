@@ -275,7 +275,7 @@ def test_the_exit_code_of_a_followed_run_shows_how_it_ended(state: str, code: in
 
 
 def test_following_a_skipped_run_fails_at_once_with_its_reason(shell: Shell) -> None:
-    shell.ok("job", "add", "a", "--shell", "true")
+    shell.ok("job", "add", "a", "--shell", "true", "--overlap", "forbid")
     shell.ok("job", "run", "a")
     skipped = shell("job", "run", "a", "--follow")
     assert skipped.exit_code == 1

@@ -253,7 +253,7 @@ def test_all_views_name_the_successes_that_a_repair_repeats(cluster: TroubledClu
         step("undo", "load", require=Require.ANY_FAILED),
         step("tell", "undo"),
         step("invoice", "extract", "rates", require=Require.ALL_DONE),
-        step("each", "extract", "load", require=Require.ANY_SUCCEEDED),
+        step("each", "extract", "load", require=Require.ANY_SUCCEEDED, is_forbid_explicit=True),
     )
     command = fail_once(cluster, failing)
     assert views_without(cluster, command + " # also repeats each, which had succeeded" * len(repeated)) == []

@@ -189,7 +189,7 @@ def write(state: ClusterState, value: object, key: str = "stock") -> None:
 
 def waiting(trigger: ConditionTrigger = LOW, overlap: Overlap = Overlap.QUEUE_ALL) -> ClusterState:
     state = cluster("a", "b")
-    put(state, trigger=trigger, overlap=overlap)
+    put(state, trigger=trigger, overlap=overlap, is_forbid_explicit=overlap is Overlap.FORBID)
     return state
 
 
@@ -259,8 +259,8 @@ def test_the_overlap_policy_applies_to_conditions() -> None:
     assert [run.id for run in runs_of(state, job(state).uid)] == [f"{job(state).uid}/e{state.index - 3}"]
 
 
-def test_a_paused_job_skips_its_condition() -> None:
-    state = waiting()
+def test_a_paused_job_with_forbid_skips_its_condition() -> None:
+    state = waiting(overlap=Overlap.FORBID)
     done(state, PauseJob("default/job"))
     write(state, 1)
     (skipped,) = entries_of(state, job(state).uid)

@@ -18,11 +18,10 @@ TRUE = 'shell = "true"\n'
     ("keys", "note"),
     [
         (TRUE + 'schedule = "0 9-5 * * *"', "schedule: 9-5 runs through the night"),
-        (TRUE + 'webhook = true\noverlap = "forbid"', "overlap: a call"),
         (TRUE + 'queue = "q"\nlock = "l"\nlock_per = "p"\nparams = {p = "1"}', "lock_per: an item sets no param"),
         (TRUE + 'lock = "l"\nlock_per = "p"\nparams = {p = "1"}\noverlap = "forbid"', "lock_per: with overlap"),
         (TRUE + 'mode = "parallel"\nmax_failures = 1', "timeout: without one"),
-        (TRUE + 'after = ["b"]\noverlap = "forbid"', "overlap: if the job still runs"),
+        (TRUE + 'lock = "l"\nlock_per = "p"\nparams = {p = "1"}', "lock_per: without overlap"),
         (TRUE + 'after = ["b"]\nflow = {overlap = "forbid"}', "flow: this key applies only"),
         (TRUE + "notify = {after = 2}", "notify: without `to`"),
         (TRUE + "exit_codes = {retry = [3]}", "exit_codes: the job has no `retry`"),

@@ -166,6 +166,8 @@ class Story:
             self.did("retry a flow")
 
     def retry_parts_alone(self) -> None:
+        if self.model.paused:  # its steps would wait for ever
+            self.pause_or_resume()
         self.cluster.wait_until_idle()
         if (order := self.any_unrepaired()) and "ship" in order.failed:
             step = self.cluster.ok("GET", f"flows/{order.flow}")["steps"][1]

@@ -67,17 +67,15 @@ def test_a_dismissed_flow_is_no_problem_and_the_ledger_says_so() -> None:
         assert story.send("POST", f"flows/{first.flow}:dismiss")[0] == 409
 
 
-def test_a_flow_that_a_pause_has_stopped_is_kept_and_listed_but_is_no_problem() -> None:
+def test_a_step_that_a_pause_has_held_up_runs_afterwards() -> None:
     with shop("a call", "nothing") as story:
         story.cluster.ok("POST", "jobs/bill:pause", {})
-        (first,) = orders(story, 1)
+        orders(story, 1)
         story.cluster.ok("POST", "jobs/bill:resume", {})
-        orders(story, 55)
+        orders(story, 1)
         report = story.report()
-        assert not report["wrong"]
-        assert [(row["what"], row["command"]) for row in report["troubles"]] == [
-            ("stopped", f"peercron flow retry {first.flow}")
-        ]
+        assert (report["wrong"], report["troubles"]) == (False, [])
+        assert len(story.cluster.ok("GET", "runs?job=bill&state=succeeded")["runs"]) == 2
 
 
 def test_a_failed_webhook_without_a_flow_is_named_beside_a_success_of_its_millisecond() -> None:

@@ -140,7 +140,7 @@ def test_a_simulated_run_takes_as_long_as_the_last_successful_one(mode: Mode) ->
 
 
 def test_runs_that_were_started_by_hand_before_are_no_events() -> None:
-    state, at_ms = site(hourly()), MIDNIGHT + 1_000
+    state, at_ms = site(hourly(is_forbid_explicit=True)), MIDNIGHT + 1_000
     for n in range(2):  # the second run is skipped
         done(state, RunJob("default/job"), at_ms + n)
     done(state, finished(only_run(state)), at_ms + 2)

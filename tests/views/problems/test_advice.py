@@ -107,7 +107,7 @@ def test_slots_that_the_schedule_no_longer_has_are_retried() -> None:
 
 
 def test_beside_a_live_run_a_slot_is_backfilled_because_a_retry_would_be_skipped() -> None:
-    state = with_job()
+    state = with_job(is_forbid_explicit=True)
     (run_id,) = run_slots(state, "x")
     assert repair(state) == repair_of_ended_run(state, run_id) == RetryRun(KEY, run_id)
     fired(state, NOW + 2 * SECOND)
@@ -151,7 +151,7 @@ def test_a_slot_whose_shards_have_partly_succeeded_is_in_no_backfill() -> None:
 
 
 def test_a_retry_continues_from_the_last_run_that_had_attempts() -> None:
-    state = with_job("a", "b", mode=Mode.PARALLEL)
+    state = with_job("a", "b", mode=Mode.PARALLEL, is_forbid_explicit=True)
     (run_id,) = run_slots(state, "x")
     again = str(done(state, commands.RunJob(KEY, again=run_id)).value)
     place(state)

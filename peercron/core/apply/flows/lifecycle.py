@@ -10,7 +10,7 @@ from peercron.core.apply.flows.results import has_room_for_result
 from peercron.core.apply.flows.unrepaired import note_reopened, note_skipped_step, release_flow, settle_flow
 from peercron.core.apply.slots.backfill_rows import note_slot, outcome_of_flow
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import FLOWS_KEPT_BYTES, FLOWS_KEPT_PER_JOB, ITEM_VARIABLE_BYTES_MAX
+from peercron.core.limits import FLOWS_KEPT_BYTES, FLOWS_KEPT_PER_JOB, ITEM_VARIABLE_BYTES_MAX, LIVE_FLOWS_PER_JOB_MAX
 from peercron.core.model.flows import ALONE, CallArguments, End, Flow, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.params import Params, merged
@@ -253,7 +253,8 @@ def reopen_step(state: ClusterState, flow_id: str, job: Job) -> None:
 
 def _drop_live(state: ClusterState, flow: Flow) -> None:
     state.lost_flows.pop(flow.id, None)
-    state.touch(flow.job_uid)  # items may wait in its queue for `room_for_flows`
+    if len(state.live_flows[flow.job_uid]) >= LIVE_FLOWS_PER_JOB_MAX:
+        state.touch(flow.job_uid)  # items may wait in its queue for `room_for_flows`
     left = tuple([flow_id for flow_id in state.live_flows[flow.job_uid] if flow_id != flow.id])
     if left:
         state.live_flows[flow.job_uid] = left

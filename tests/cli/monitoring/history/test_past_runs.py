@@ -17,7 +17,7 @@ def end_run(shell: Shell, name: str, exit_code: int = 0) -> str:
 
 
 def test_the_list_since_an_instant_includes_slots_that_did_not_run(shell: Shell) -> None:
-    shell.ok("job", "add", "a", "--shell", "true")
+    shell.ok("job", "add", "a", "--shell", "true", "--overlap", "forbid")
     good, bad = end_run(shell, "a"), end_run(shell, "a", 3)
     skipped = shell.json("job", "run", "a")["id"], shell.json("job", "run", "a")["id"]
     listed = shell.ok("run", "list", "--since", "2020-01-01")

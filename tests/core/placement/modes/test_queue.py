@@ -201,6 +201,7 @@ class Play:
     def room(self) -> int:
         """Compute `free_capacity` from the rows alone, without the counts that the state keeps."""
         working = [run for run in self._live() if not run.posted or run.delivery]
+        working = [run for run in working if run.delivery or run.attempts or run.id in self.state.unplaced]
         online = [m for m in self.state.members.values() if m.open and m.info.id not in self.state.drained]
         held = [attempt.member for run in working if (attempt := run.live_attempt) is not None]
         free = sum(max(0, self.per_node - held.count(member.info.id)) for member in online)

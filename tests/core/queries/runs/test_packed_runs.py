@@ -56,7 +56,7 @@ def test_a_packed_run_is_unpacked_unchanged(name: tuple[str, int, bool], row: Ru
     newer += [row.is_repair, row.is_forced, row.origin, row.done_by, row.failed_on]
     newest = [(row.given_count, -1), (row.inherited, None), (row.signature_defaults, None), (row.elements, None)]
     newest += [(row.list_source, ()), (row.part_results, ()), (row.keeps_successes, False), (row.elements_are_json, ())]
-    newest += [(row.stays_on, "")]
+    newest += [(row.stays_on, ""), (row.is_held, False)]
     while newest and newest[-1][0] == newest[-1][1]:
         newest.pop()
     newer = [*newer, *(value for value, _ in newest)] if newest else _without_defaults(newer)

@@ -13,12 +13,8 @@ from urllib.parse import urlencode
 import pytest
 
 from peercron.core.commands.health_results import ReportHealth
-from peercron.core.limits import PAYLOAD_BYTES_MAX
+from peercron.core.limits import PAYLOAD_BYTES_MAX, QUEUED_SLOTS_MAX
 from peercron.core.model.health_checks import HealthReport
-from peercron.core.model.policies import Overlap
-from peercron.core.model.triggers import EventTrigger, HookTrigger, QueueTrigger
-from peercron.previews.job_preview import notes
-from tests.core.builders import cluster, definition
 from tests.http_api.conftest import NOW_MS, Site
 
 HOOK = {"every": None, "webhook": True}
@@ -307,7 +303,6 @@ async def test_a_skipped_call_is_refused_and_runs_when_it_is_sent_again(site: Si
 
     answer = await site.ask("POST", "/v1/hooks/hooked", body, headers=headers)
     assert (answer.status, answer.json["code"]) == (409, "not_ready")
-    assert ("queue_all" in answer.json["detail"]) == (obstacle == "overlap")
 
     if obstacle == "overlap":
         await site.node.finish_attempt(first.json["id"])
@@ -336,8 +331,13 @@ async def test_the_sender_of_an_event_learns_which_jobs_got_no_run(site: Site) -
     assert "was still running" in skipped["reason"]
 
 
-@pytest.mark.parametrize("trigger", [HookTrigger(), EventTrigger("default", "e"), QueueTrigger("default", "q")])
-@pytest.mark.parametrize("overlap", [Overlap.FORBID, Overlap.QUEUE_ALL])
-def test_plan_recommends_that_events_wait(trigger: Any, overlap: Overlap) -> None:
-    found = notes(cluster("a"), definition(trigger=trigger, overlap=overlap), NOW_MS, new=True)
-    assert any("queue_all" in note for note in found) == (overlap is Overlap.FORBID)
+async def test_a_call_beyond_the_limit_gets_429_and_runs_when_it_is_sent_again(site: Site) -> None:
+    await site.ask("PUT", "/v1/jobs/hooked", {"shell": "true", "webhook": True})
+    answers = [await site.ask("POST", "/v1/hooks/hooked", {"n": n}) for n in range(QUEUED_SLOTS_MAX + 1)]
+    assert {each.status for each in answers} == {202}
+    headers = JSON | {"Idempotency-Key": "delivery"}
+    refused = await site.ask("POST", "/v1/hooks/hooked", b"{}", headers=headers)
+    assert (refused.status, refused.json["code"]) == (429, "limit")
+    assert "100 runs of hooked wait already" in refused.json["detail"]
+    await site.node.finish_attempt(answers[0].json["id"])
+    assert (await site.ask("POST", "/v1/hooks/hooked", b"{}", headers=headers)).status == 202

@@ -79,12 +79,11 @@ async def test_plan_returns_the_same_errors_as_apply(site: Site) -> None:
     assert actions((await site.ask("POST", "/v1/plan", body)).json) == {"default/b": "create"}
 
 
-async def test_plan_recommends_queue_all_for_steps_of_a_flow(site: Site) -> None:
+async def test_plan_notes_that_flow_belongs_to_the_first_job(site: Site) -> None:
     step = {"name": "b", "shell": "true", "after": ["a"]}
     jobs = [A | {"name": "a"}, step, step | {"name": "c", "overlap": "queue_all", "flow": {"within": "1h"}}]
     first, second, third = (await site.ask("POST", "/v1/plan", {"jobs": jobs})).json["changes"]
-    assert "notes" not in first
-    assert 'with overlap = "queue_all" it waits' in second["notes"][0]
+    assert "notes" not in first | second
     assert "applies only to the job that begins a flow" in third["notes"][0]
 
 
@@ -189,3 +188,27 @@ def test_a_seed_only_applies_to_a_cluster_without_jobs(tmp_path: Path) -> None:
     path.write_text("[[jobs]]\n")
     with pytest.raises(ConfigError, match="name: required"):
         seed_command(path)
+
+
+async def test_an_explicit_forbid_is_planned_stored_patched_and_exported(site: Site) -> None:
+    plain = {"jobs": [{"name": name, "shell": "true", "webhook": True} for name in "ab"]}
+    await site.ask("POST", "/v1/apply", plain)
+    strict = plain | {"defaults": {"overlap": "forbid"}}
+    for document, action in ((plain, "unchanged"), (strict, "update")):
+        changes = (await site.ask("POST", "/v1/plan", document)).json["changes"]
+        assert [each["action"] for each in changes] == [action] * 2
+    await site.ask("POST", "/v1/apply", strict)
+    await site.ask("PATCH", "/v1/jobs/a", {"timeout": "1h"})
+    await site.ask("PATCH", "/v1/jobs/b", {"overlap": None})
+    assert [each.get("overlap") for each in (await site.ask("GET", "/v1/export")).json["jobs"]] == ["forbid", None]
+    calls = [await site.ask("POST", f"/v1/hooks/{name}", {}) for name in "aabb"]
+    assert [each.status for each in calls] == [202, 409, 202, 202]
+
+
+async def test_at_level_7_an_explicit_forbid_is_no_change_and_has_a_note(site: Site) -> None:
+    site.node.state.level, table = 7, {"name": "a", "shell": "true", "webhook": True}
+    await site.ask("POST", "/v1/apply", {"jobs": [table]})
+    strict = {"jobs": [table | {"overlap": "forbid"}]}
+    (change,) = (await site.ask("POST", "/v1/plan", strict)).json["changes"]
+    assert (change["action"], "apply the job again" in change["notes"][0]) == ("unchanged", True)
+    assert (await site.ask("POST", "/v1/apply", strict)).status == 200
