@@ -249,6 +249,8 @@ SILENCES_MAX = 100
 PROBLEM_REPORTS_MAX = 100
 #: The problem of a lost node names at most this many of the runs that were hit.
 RUNS_OF_LOST_NODE_KEPT = 20
+#: The problem of a failing job remembers this many of the items that still wait: the first ones, and the last.
+FAILING_ITEMS_KEPT = 256
 #: Longest time in `expect`: ten years. A schedule for 29 February can have a gap of eight.
 EXPECT_MS_MAX = 3_660 * 86_400_000
 #: Longest duration of a job's pause. A pause without a duration lasts until a user resumes the job.

@@ -24,6 +24,10 @@ _JOB_NAME: Final = f"[A-Za-z0-9_{LETTERS}][A-Za-z0-9._{LETTERS}-]*"
 ANY_STEP: Final = "*"
 #: The key of a call's item for the values of positional-only parameters and of `*args`. No parameter has this name.
 POSITIONAL: Final = "*"
+#: Among the parameters that an import declares, this says that the function has `**kwargs`.
+ANY_KEYWORD: Final = "**"
+#: This variable lists the params from a person that only the function can check; see `queries.runs.known_params`.
+UNCHECKED_PARAMS: Final = "PEERCRON_UNCHECKED_PARAMS"
 #: In the flow of a call, this variable lists as JSON the params of a Python step whose text is JSON.
 JSON_PARAMS: Final = "PEERCRON_JSON_PARAMS"
 #: The variable that asks a Python step for its value also if that is no dict.

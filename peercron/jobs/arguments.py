@@ -16,7 +16,7 @@ from difflib import get_close_matches
 from inspect import Parameter
 from typing import Any, Final
 
-from peercron.core.names import POSITIONAL
+from peercron.core.names import ANY_KEYWORD, POSITIONAL
 from peercron.core.param_digests import REPORTED
 from peercron.jobs.bytecode import attributes_read
 from peercron.jobs.context import Facts, RunContext
@@ -101,6 +101,10 @@ class Parameters:
         """Return the parameters that a param of their name fills. One that is used as the context is left out."""
         context = self._untyped.name if self._untyped and self._reads_context(self._untyped.name) else ""
         return [name for name in self._open if self.lacks(name, ()) and name != context]
+
+    def declared(self) -> list[str]:
+        """Return `names` for the cluster. ANY_KEYWORD says that the function takes further ones."""
+        return self.names() if self._more is None else [ANY_KEYWORD, *self.names()]
 
     def is_given(self, name: str, args: Sequence[object], named: Mapping[str, object]) -> bool:
         """Return whether these arguments have a value for the parameter of this name."""
@@ -382,6 +386,8 @@ class Parameters:
     def _check_surplus(self, ctx: Any, args: Sequence[object], given: Mapping[str, object]) -> None:
         """Raise ArgumentError if an argument of a call has no parameter.
 
+        So does a param from a person, if the function has parameters.
+
         Other runs ignore unknown params, because a webhook or an item may have more fields than the function needs. If
         one looks like a typo, a warning is logged.
         """
@@ -391,6 +397,8 @@ class Parameters:
         for name in sorted(given.keys() - names) if self._more is None else ():
             if ctx.facts.is_call:
                 raise self._outdated(f"the argument {name}")
+            if name in ctx.facts.unchecked_params and self.names():
+                raise ArgumentError(f"{self._name} has no param {name}, only {', '.join(self.names())}")
             for meant in get_close_matches(name, names - given.keys(), n=1):
                 ctx.log.warning("%s has no param %s, so it is ignored; did you mean %s?", self._name, name, meant)
 

@@ -108,7 +108,7 @@ def document_of(
 
 def parameters_of(kind: type[Job]) -> list[str]:
     """Return the parameters of a job's function that params fill. A class has none."""
-    names = vars(kind)["_parameters"].names() if "_keywords" in vars(kind) else ()
+    names = vars(kind)["_parameters"].declared() if "_keywords" in vars(kind) else ()
     return [name for name in names if len(name) <= NAME_LENGTH_MAX][:PARAMS_MAX]
 
 

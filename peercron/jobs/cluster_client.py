@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from peercron.client.own_run import within_attempt
 from peercron.clock import SystemClock
-from peercron.core.names import JSON_PARAMS
+from peercron.core.names import JSON_PARAMS, UNCHECKED_PARAMS
 from peercron.core.param_digests import HAS_LATER_STEPS
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.formats.api import routes
@@ -175,6 +175,7 @@ def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: Clu
         typed_params=json.loads(environ.get("PEERCRON_TYPED_PARAMS", "{}")),
         taken_params=tuple(environ.get("PEERCRON_TAKEN_PARAMS", "").split()),
         imported_params=tuple(environ.get("PEERCRON_IMPORTED_PARAMS", "").split()),
+        unchecked_params=tuple(environ.get(UNCHECKED_PARAMS, "").split()),
         shard_index=int(environ.get("PEERCRON_SHARD_INDEX", "0")),
         shard_count=int(environ.get("PEERCRON_SHARD_COUNT", "1")),
         deadline=datetime.fromtimestamp(deadline_ms / 1_000, UTC) if deadline_ms else None,

@@ -97,6 +97,8 @@ class Facts:
     imported_params: tuple[str, ...] = ()
     #: In the flow of a call: the names in `params` whose text is JSON. None: no call has begun the flow.
     json_params: tuple[str, ...] | None = None
+    #: The params from a person that the cluster could not check, because it does not know the function.
+    unchecked_params: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         if self.slot_local is _NOT_GIVEN:
@@ -130,6 +132,7 @@ class _FactsAsAttributes:
     taken_params: tuple[str, ...]
     imported_params: tuple[str, ...]
     json_params: tuple[str, ...] | None
+    unchecked_params: tuple[str, ...]
     #: Writes to the output of the attempt.
     log: logging.Logger
 

@@ -35,7 +35,8 @@ from peercron.core.planner.planner import Planner
 from peercron.core.queries.attempts.inputs import inputs_of
 from peercron.core.queries.flows.packed_flows import places_of_flows
 from peercron.core.queries.runs import lookups as run_queries
-from peercron.core.reasons import words
+from peercron.core.queries.runs.known_params import flaw_of_request
+from peercron.core.reasons import split_flaw, words
 from peercron.core.reconciler.assignments import AttemptRows, assignments, attempt_rows
 from peercron.core.reconciler.attempts import (
     CancelUnstarted,
@@ -165,13 +166,13 @@ class LocalCluster:
 
     def run(self, name: str, **params: object) -> Outcome:
         """Run a job now, like `peercron job run`, and wait until the run has ended."""
-        run_id = str(self._do(RunJob(_key(name), _texts(params))).value)
+        run_id = self._request(name, params)
         self._run_until(lambda: self._has_ended(run_id))
         return self._outcome(run_id)
 
     def start(self, name: str, /, **params: object) -> Outcome:
         """Run a job now, and return before any time passes. So several runs can compete for a lock or a pool."""
-        run_id = str(self._do(RunJob(_key(name), _texts(params))).value)
+        run_id = self._request(name, params)
         self.advance(0)
         return self._outcome(run_id)
 
@@ -378,6 +379,13 @@ class LocalCluster:
         self._wake.set()
 
     # Methods that read and change the state.
+
+    def _request(self, name: str, params: dict[str, object]) -> str:
+        """Create a run as `peercron job run` does, and return its id."""
+        given = _texts(params)
+        if problem := flaw_of_request(self.state, _key(name), given):
+            raise ConfigError([Problem(*split_flaw(problem))])
+        return str(self._do(RunJob(_key(name), given)).value)
 
     def _open_session(self, name: str) -> None:
         self._sessions[name] += 1

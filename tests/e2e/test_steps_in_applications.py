@@ -18,10 +18,10 @@ def test_the_log_hears_once_of_each_step_that_fails(tmp_path, place):
         billed, heard, tracked = json.loads(re.search("^result (.*)", app.log, re.MULTILINE)[1])
     assert [re.sub(r"run \S+, ", "", line).split(": ")[:2] for line in heard] == [
         ["job ship failed (attempt 0)", "for_each"],
-        ["job count failed (attempt 1)", "ResultDropped"],
+        ["job ship failed (attempt 1)", "part '20000' failed"],
         ["job ship failed (attempt 1)", "ArgumentError"],
     ]
-    assert tracked == [f"peercron.job.default/{name}" for name in ("ship", "count", "ship")]
+    assert tracked == [f"peercron.job.default/{name}" for name in ("ship", "ship", "ship")]
     assert billed == [3, "9.50"]
 
 

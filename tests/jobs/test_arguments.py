@@ -6,7 +6,7 @@ from datetime import date, timedelta
 import pytest
 
 import peercron
-from peercron.errors import CallFailed
+from peercron.errors import CallFailed, ConfigError
 from peercron.testing import LocalCluster
 
 
@@ -34,6 +34,8 @@ def test_a_call_binds_like_a_plain_call(signature):
         for args, named in CALLS:
             if "key" in named and "key" not in signature:
                 continue  # an option of `enqueue`
+            if (signature, args) == ("a=False", ("5",)):
+                continue  # text for a flag is refused
             try:
                 expected = job._function(*args, **named)
             except TypeError:
@@ -97,9 +99,10 @@ def test_a_sole_parameter_without_a_value_gets_the_context(caplog):
 
     with LocalCluster(hook, called) as cluster:
         cluster.call_webhook("hook", {"event": "push"})
-        cluster.run("hook", event="x", other="y")
+        with pytest.raises(ConfigError, match="unknown param"):
+            cluster.run("hook", event="x", other="y")
         cluster.run("hook", event="x")
-        assert seen == [{"event": "push"}, None, "x"]
+        assert seen == [{"event": "push"}, "x"]
         assert [called.enqueue_sync().result_sync() for _ in range(2)] == [1, 1]
     assert caplog.text.count("called: `run` gets the context") == 1
 
@@ -191,7 +194,7 @@ def test_text_that_arrives_as_a_dict_gets_a_warning(caplog):
     assert "the text for a arrives as a dict" in caplog.text
 
 
-@pytest.mark.parametrize(("signature", "text"), [("dry=True", "false"), ("x=0", "5"), ("x=[]", "[1]")])
-def test_text_stays_text_whatever_the_type_of_the_default_is(signature, text):
+@pytest.mark.parametrize(("signature", "text"), [("x=0", "5"), ("x=[]", "[1]")])
+def test_text_stays_text_unless_the_default_is_a_bool(signature, text):
     with LocalCluster(job := job_of(signature)):
         assert repr(text) in job.enqueue_sync(text).result_sync()

@@ -128,6 +128,11 @@ async def test_the_item_of_a_queue_has_the_arguments() -> None:
     assert class_loader.job_table(send_mail)["queue"] == "send-mail"
 
 
+async def test_a_function_does_not_run_without_a_param_that_a_person_has_given() -> None:
+    with pytest.raises(TypeError, match="greet has no param nmae, only name"):
+        await result_of(greet, params={"nmae": "Ann"}, unchecked_params=("nmae",))
+
+
 async def test_a_job_can_be_called_like_its_function() -> None:
     assert (await report(date(2026, 12, 24), 2))["copies"] == 2
     assert greet() == {"text": "hello world"}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from peercron import job
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.params import DeclaredParam
 from peercron.core.row_copies import replace
 from peercron.testing import LocalCluster
@@ -79,10 +80,12 @@ def mail() -> None:
     pass
 
 
-@pytest.mark.parametrize(("name", "state"), [("limit", "succeeded"), ("too", "failed")])
-def test_a_step_with_declared_params_ignores_only_the_parameters_of_the_first_function(name, state) -> None:
+def test_a_step_with_declared_params_ignores_only_the_parameters_of_the_first_function() -> None:
     with LocalCluster(fetch, mail) as cluster:
         step = cluster.state.jobs[cluster.state.job_uids["default/mail"]]
         declared = replace(step.definition, declared_params=(DeclaredParam("to"),))  # as only a file can
         cluster.state.jobs[step.uid] = replace(step, definition=declared)
-        assert cluster.flow("fetch", day="mon", **{name: 5}).steps["mail"].state == state
+        assert cluster.flow("fetch", day="mon", limit=5).steps["mail"].state == "succeeded"
+        cluster._do(RunJob("default/fetch", (("day", "mon"), ("too", "5"))))  # a request would be refused
+        cluster.advance("1s")
+        assert cluster.flows("fetch")[-1].steps["mail"].state == "failed"

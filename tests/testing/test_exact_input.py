@@ -6,7 +6,7 @@ from datetime import date
 import pytest
 
 from peercron import job
-from peercron.errors import CallFailed, ResultDropped
+from peercron.errors import CallFailed, ConfigError, ResultDropped
 from peercron.testing import LocalCluster
 
 LONG = "x" * 20_000
@@ -104,3 +104,20 @@ def test_text_for_a_flag_and_a_subclass_with_more_fields_are_refused():
         with pytest.raises(TypeError, match="Refund would arrive as its base class Order"):
             clean.enqueue_sync(order=Refund(1, 5))
         clean.enqueue_sync(True, Order(1))
+
+
+@pytest.mark.parametrize("name", ["dryrun", "DRY_RUN"])
+def test_a_function_refuses_a_param_from_a_person_that_no_step_has(name):
+    @job
+    def clean(dry_run=False):
+        pass
+
+    with LocalCluster(clean, job(name="tell", after="clean")(lambda to="ops": None)) as cluster:
+        with pytest.raises(ConfigError, match="did you mean dry_run"):
+            cluster.run("clean", **{name: "yes"})
+        assert cluster.flow("clean", dry_run=True, to="ann").state == "succeeded"
+
+
+def test_a_function_with_keywords_of_any_name_takes_any_param():
+    with LocalCluster(job(name="clean")(lambda dry_run=False, **more: None)) as cluster:
+        assert cluster.run("clean", other="yes").state == "succeeded"

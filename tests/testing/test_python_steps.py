@@ -53,10 +53,10 @@ def test_none_is_no_text():
     assert step_for([None], part).state == "failed"
 
 
-def test_a_value_without_a_form_in_json_is_dropped_with_a_reason():
+def test_a_value_without_a_form_in_json_is_left_out_if_no_step_follows():
     step = step_for([0, 1], lambda x: date(2026, 12, 1) if x else object())
     assert step.result == {"parts": [None, "2026-12-01"]}
-    assert "no form in JSON" in step.reason
+    assert (step.state, step.reason) == ("succeeded", "")
 
 
 @pytest.mark.parametrize("function", [lambda: 0, lambda y=0: y, lambda y: y, lambda y, *x: (y, x)])
@@ -74,7 +74,7 @@ def test_a_step_that_returns_a_bare_list_is_told_what_to_return():
         assert '{"xs": […]}' in cluster.flow("listing").steps["part"].reason
 
 
-def test_a_step_inherits_no_default_that_a_call_may_have_replaced():
+def test_a_step_gets_the_argument_of_a_call_in_place_of_the_default():
     seen = []
 
     @job
@@ -88,7 +88,7 @@ def test_a_step_inherits_no_default_that_a_call_may_have_replaced():
         cluster.flow("first")
         first.enqueue_sync(dry=True)
         cluster.advance("1s")
-    assert seen == [{"dry": "false"}, {}]
+    assert seen == [{"dry": "false"}, {"dry": "true"}]
 
 
 @pytest.mark.parametrize(

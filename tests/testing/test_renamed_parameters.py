@@ -142,7 +142,7 @@ def deploy_without_import(shop, signature):
 def test_new_flows_run_if_a_parameter_is_removed_without_a_reload(signature, params, expected):
     with Shop("customer=None, dry=False") as shop:
         deploy_without_import(shop, signature)
-        shop.begin(customer="7", **params)
+        shop._do(RunJob("default/split", (("customer", "7"), *params.items())))  # the cluster knows no `client` yet
         step = shop.step()
         assert (step.state, shop.seen) == ("succeeded", [expected])
         assert step.reason == ""

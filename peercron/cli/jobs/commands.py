@@ -23,7 +23,7 @@ from peercron.cli.jobs.explain_and_simulate import explain, simulate
 from peercron.cli.jobs.job_zones import range_in_errors, use_zone_of_job, zone_of
 from peercron.cli.jobs.jobs_toml import apply, export, plan
 from peercron.cli.jobs.offline_checks import check, schema
-from peercron.cli.jobs.params import CommandWithParams, complete_param, declared_in_words, warn_of_unknown
+from peercron.cli.jobs.params import CommandWithParams, complete_param, declared_in_words
 from peercron.cli.jobs.revisions import move, revisions, rollback
 from peercron.cli.jobs.runs import print_new_run, run_columns
 from peercron.cli.monitoring.health_checks import summary_by_node
@@ -340,8 +340,6 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
 
     options = options_of()
     given = dict(name_and_value(text, "--param") for text in params)
-    if given:
-        warn_of_unknown(options.get(routes.GET_JOB.of(name)), given)
     if wait is not None and not follow:
         click.echo("warning: --wait alone does not wait for the run; add --follow", err=True)
     row = options.call(api.RUN, api.RunBody({**given}), job_parameters(name))

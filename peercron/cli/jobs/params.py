@@ -1,17 +1,15 @@
-"""The params of a job on the command line: their description, their completion, and a warning of unknown names."""
+"""The params of a job on the command line: their description and their completion."""
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from peercron.cli.administration.completion import TIMEOUT_S
 from peercron.cli.options import options_of
-from peercron.cli.output import short_name
 from peercron.formats.api import routes
 from peercron.system.redaction.credentials import without_passwords
 
@@ -38,21 +36,6 @@ def declared_in_words(job: JobView) -> list[tuple[str, str]]:
         )
         lines.append((f"param {name}", without_passwords("; ".join(part for part in parts if part)) or "any text"))
     return lines
-
-
-def warn_of_unknown(job: JobView, given: Iterable[str]) -> None:
-    """Warn of each name for which the job has no default.
-
-    A job without defaults says nothing about its names. A job that declares its params refuses the run by itself.
-    """
-    from peercron.core.validation.params import nearest
-
-    known = list(job.get("params", {}))
-    for name in given if known and not _declarations(job) else ():
-        if name.upper() not in map(str.upper, known):
-            hint = f"; did you mean {meant}?" if (meant := nearest(name, known)) else ""
-            text = f'job "{short_name(job["key"])}" has no param {name}, only {", ".join(known)}{hint}'
-            click.echo(f"warning: {text}", err=True)
 
 
 def complete_param(ctx: click.Context, _: click.Parameter | None, incomplete: str) -> list[CompletionItem]:

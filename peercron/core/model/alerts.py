@@ -233,6 +233,8 @@ class OpenAlert:
     aliases: tuple[tuple[str, str], ...] = since(7, default=())
     #: `since_ms` as other services know it. 0: no rewind of the time has changed it.
     first_since_ms: int = since(7, default=0)
+    #: For a failing job with a queue: ids of the items that have failed. The problem lasts while one is in the queue.
+    items: tuple[int, ...] = since(8, default=())
 
 
 def incident_of(problem: OpenAlert) -> tuple[ProblemKind, str, int]:

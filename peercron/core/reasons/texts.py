@@ -208,6 +208,7 @@ TEXTS: Final[dict[str, str]] = {
     "over_edited": "the job was edited",
     "over_started": "run {0} has started",
     "over_succeeded": "run {0} succeeded",
+    "over_other_input": "run {0} succeeded, but with other input; the work of run {1} is undone until `peercron run retry {1}`",
     "over_older_slot": "run {0} succeeded, but not for the newest slot",
     "over_failed": "run {0} failed",
     "over_timed_out": "run {0} timed out",

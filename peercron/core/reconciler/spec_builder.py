@@ -13,7 +13,7 @@ from peercron.core.model.params import variable
 from peercron.core.model.policies import Keep, Mode, OnDisconnect
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
-from peercron.core.names import ANY_RESULT, JSON_PARAMS, ONE_RUN
+from peercron.core.names import ANY_RESULT, JSON_PARAMS, ONE_RUN, UNCHECKED_PARAMS
 from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.attempts.inputs import has_variable, inputs_of
 from peercron.core.queries.flows.elements import typed_params_json
@@ -23,6 +23,7 @@ from peercron.core.queries.queues.call_retries import call_of_run, progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import with_item
 from peercron.core.queries.runs.incoming_payloads import event_variables, payload_of, with_payload
+from peercron.core.queries.runs.known_params import unchecked_names
 from peercron.core.queries.runs.params import inherited_names
 from peercron.core.queries.slots.local_slots import local_slot
 from peercron.core.reconciler.assignments import AttemptRows
@@ -101,6 +102,7 @@ def _variables_for_arguments(
         ANY_RESULT: "1" if run.job_key in state.followers else "",
         JSON_PARAMS: "" if json_params is None else json.dumps(json_params),
         "PEERCRON_INHERITED_PARAMS": " ".join(inherited_names(state, run, definition)),
+        UNCHECKED_PARAMS: " ".join(unchecked_names(state, run)),
         "PEERCRON_TYPED_PARAMS": typed_params_json(state, run),
         "PEERCRON_TAKEN_PARAMS": " ".join(taken_names(state, run)),
         "PEERCRON_IMPORTED_PARAMS": " ".join(imported_names(state, run)),

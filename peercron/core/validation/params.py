@@ -9,6 +9,7 @@ from peercron.core.expressions.patterns import Matcher, size_of
 from peercron.core.limits import (
     CHOICES_MAX,
     DECLARED_PARAMS_BYTES_MAX,
+    NAME_LENGTH_MAX,
     PATTERN_VALUE_LENGTH_MAX,
     PATTERNS_SIZE_MAX,
 )
@@ -38,7 +39,7 @@ def flaw_of_run(
     known, values, matcher = names_of(definition), dict(given), matcher or Matcher()
     for name in values:
         if name not in known:
-            return _with_hint(coded("param_unknown", name, _listed(known)), name, known)
+            return unknown_param(name, known)
     for declared in definition.declared_params:
         if _is_element(definition, declared):
             continue  # see `for_each.flaw_of_elements`
@@ -47,6 +48,11 @@ def flaw_of_run(
         if declared.name in values and (problem := flaw_of_value(declared, values[declared.name], matcher)):
             return problem
     return ""
+
+
+def unknown_param(name: str, known: Sequence[str]) -> str:
+    """Return the reason for refusing a param that is none of the known ones."""
+    return _with_hint(coded("param_unknown", name[:NAME_LENGTH_MAX], _listed(known)), name, known)
 
 
 def is_refused(definition: Definition, name: str, value: str, matcher: Matcher) -> bool:

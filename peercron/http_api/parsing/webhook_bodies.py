@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl
 
@@ -16,7 +16,8 @@ from peercron.core.limits import (
 )
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import Params, flaw, variable
-from peercron.core.model.task_kinds import HttpTask, Task
+from peercron.core.model.task_kinds import CommandTask, HttpTask, Task
+from peercron.core.queries.runs.incoming_payloads import forwards_payload
 from peercron.core.reasons import split_flaw
 from peercron.core.validation.params import flaw_of_run, only_declared
 from peercron.errors import ConfigError, Problem
@@ -86,15 +87,23 @@ def read_event(headers: Mapping[str, str], fields: Mapping[str, Any]) -> Event:
 
 
 def params_of_call(
-    fields: Mapping[str, Any], definition: Definition, *, of_service: bool, is_signed: bool
+    fields: Mapping[str, Any], definition: Definition, named: Collection[str], *, of_service: bool, is_signed: bool
 ) -> FittingParams:
     """Return the params of a webhook call. Raises ConfigError if the job refuses them.
 
     A job that declares its params refuses other fields. With `of_service`, they are left out instead, because the user
-    cannot choose what a service sends. A declared param is never left out: the run would get its default.
+    cannot choose what a service sends. A declared param is never left out: the run would get its default. Nor is one
+    of `named`, the params that the job or a later step has.
     """
     if not definition.declared_params:
-        return fitting_params(fields, definition.task, of_service=of_service, is_signed=is_signed)
+        fitting = fitting_params(fields, definition.task, named, of_service=of_service, is_signed=is_signed)
+        if not (named or of_service or is_signed or _gets_body(definition.task)):
+            _refuse_unless_taken(
+                [name for name, value in fields.items() if not isinstance(value, dict | list)], fitting
+            )
+        wanted = set(map(variable, named))
+        _refuse_unless_taken([name for name in fields if name.isascii() and variable(name) in wanted], fitting)
+        return fitting
     given = only_declared(definition, all_params(fields)) if of_service else all_params(fields)
     if problem := flaw_of_run(definition, given):
         raise ConfigError([Problem(*split_flaw(problem))])
@@ -103,23 +112,42 @@ def params_of_call(
     return FittingParams(given, tuple(left_out[:LEFT_OUT_NAMED_MAX]))
 
 
-def fitting_params(fields: Mapping[str, Any], task: Task, *, of_service: bool, is_signed: bool) -> FittingParams:
+def _gets_body(task: Task) -> bool:
+    """Return whether a field that is no param cannot pass for an empty one: the task works with the body."""
+    return not isinstance(task, CommandTask | HttpTask) or forwards_payload(task)
+
+
+def _refuse_unless_taken(names: Iterable[str], fitting: FittingParams) -> None:
+    taken = dict(fitting.params)
+    if (name := next((each for each in names if each not in taken), None)) is not None:
+        limits = f"at most {PARAMS_MAX} params with {PARAMS_BYTES_MAX} bytes, no NUL, and for an HTTP job no line break"
+        advice = "send less, or read the field from the body, and list only other names in the job's `params`"
+        raise ConfigError([Problem(f"params.{name[:NAME_LENGTH_MAX]}", f"cannot be a param: {limits}; {advice}")])
+
+
+def fitting_params(
+    fields: Mapping[str, Any], task: Task, named: Collection[str], *, of_service: bool, is_signed: bool
+) -> FittingParams:
     """Return the fields that are valid as params for this task.
 
-    If they are too many or too large, the fields with the shortest values are kept.
+    If they are too many or too large, those in `named` are kept first, and then those with the shortest values.
 
     Raises ConfigError if a field's name is invalid for a param. With `of_service` or `is_signed`, such a field is left
     out instead: services name an event or sign their calls, and the user cannot rename their fields.
     """
     given = [(name, _as_text(value)) for name, value in fields.items()]
     taken, variables = set[str](), set[str]()
-    room = HEADER_PARAMS_BYTES_MAX if of_service and isinstance(task, HttpTask) else PARAMS_BYTES_MAX
-    for name, value in sorted(given, key=lambda pair: len(pair[1]))[:FIELDS_CONSIDERED_MAX]:
+    room = most = HEADER_PARAMS_BYTES_MAX if of_service and isinstance(task, HttpTask) else PARAMS_BYTES_MAX
+    wanted = set(map(variable, named))
+    for name, value in sorted(given, key=lambda pair: (variable(pair[0]) not in wanted, len(pair[1])))[
+        :FIELDS_CONSIDERED_MAX
+    ]:
         problem = flaw(((name, ""),), task)
         if problem and not (of_service or is_signed):
             raise ConfigError([Problem(*split_flaw(problem))])
         size = len(f"{name}{value}".encode(errors="surrogatepass"))
-        if problem or flaw(((name, value),), task) or variable(name) in variables or size > room:
+        spare = PARAMS_BYTES_MAX - most if variable(name) in wanted else 0
+        if problem or flaw(((name, value),), task) or variable(name) in variables or size > room + spare:
             continue
         if len(taken) == PARAMS_MAX:
             break

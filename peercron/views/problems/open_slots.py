@@ -14,10 +14,10 @@ from peercron.core.model.event_statistics import label_for
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import backfill_of, work_key
 from peercron.core.model.runs import LedgerEntry, RunState
+from peercron.core.queries.runs.own_input import is_input_undone
 from peercron.core.queries.runs.packed_runs import decided_ms_of, is_silent, unpack_entry
 from peercron.core.queries.slots.outcomes import live_slots
 from peercron.first_use import dataclass
-from peercron.views.problems.own_input import is_input_undone
 from peercron.views.runs.error_lines import FAILURES
 
 #: A slot that was skipped for one of these reasons counts as missed: the cluster could not run it.

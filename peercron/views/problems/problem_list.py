@@ -18,6 +18,7 @@ from peercron.core.queries.flows.unrepaired_flows import is_repeated_by_queue
 from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.core.queries.nodes.member_names_and_sessions import node_of
 from peercron.core.queries.nodes.workers import workers_of
+from peercron.core.queries.runs.own_input import can_repeat_input, is_input_undone
 from peercron.core.queries.slots.outcomes import live_slots
 from peercron.core.reasons import words
 from peercron.core.struct_rows import as_struct
@@ -25,7 +26,6 @@ from peercron.units import counted, span
 from peercron.views.jobs.job_nodes import lacks_node
 from peercron.views.name_lists import first_names
 from peercron.views.problems.open_slots import recent_slots
-from peercron.views.problems.own_input import can_repeat_input, is_input_undone
 from peercron.views.problems.paused_slots import paused_slots
 from peercron.views.problems.problem import (
     AWAY,

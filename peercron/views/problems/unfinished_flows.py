@@ -15,9 +15,9 @@ from peercron.core.queries.flows.jobs_of_flow import first_job, flow_before_step
 from peercron.core.queries.flows.joins import has_schedule, job_of
 from peercron.core.queries.flows.unfinished_flows import Cause, is_merged
 from peercron.core.queries.runs.lookups import live_runs
+from peercron.core.queries.runs.own_input import step_has_input
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
-from peercron.views.problems.own_input import step_has_input
 from peercron.views.problems.problem import LATER_SUCCESS, NOT_MADE_UP, RUNS_AGAIN, STOPPED, ListedProblem, Standing
 from peercron.views.problems.run_repairs import backfill_of_step, scheduled_slots
 

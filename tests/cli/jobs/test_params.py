@@ -43,10 +43,10 @@ def test_a_wrong_param_starts_no_run(shell: Shell, file: Path) -> None:
     assert run["params"] == {"day": "mon", "ticket": "OPS-1"}
 
 
-def test_a_job_with_only_defaults_runs_with_a_warning(shell: Shell, file: Path) -> None:
+def test_a_job_with_only_defaults_refuses_other_params(shell: Shell, file: Path) -> None:
     result = shell("job", "run", "plain", "--param", "dya=tue")
-    assert (result.exit_code, len(all_runs(shell.node.state))) == (0, 1)
-    assert result.stderr == 'warning: job "plain" has no param dya, only day; did you mean day?\n'
+    assert (result.exit_code, len(all_runs(shell.node.state))) == (2, 0)
+    assert "params.dya: unknown param; the job has day; did you mean day?" in result.stderr
     assert not shell("job", "run", "plain", "--param", "DAY=tue").stderr
     shell.ok("job", "add", "open", "--shell", "true")
     assert not shell("job", "run", "open", "--param", "any=1").stderr

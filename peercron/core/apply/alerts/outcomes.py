@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from peercron.core import rules
+from peercron.core.apply.alerts.failed_inputs import has_failing_item, unrepeated_failure
 from peercron.core.apply.alerts.pings import note_end
 from peercron.core.apply.alerts.problems import FAILURES, close_problem, close_problems, open_problem
 from peercron.core.apply.alerts.unrepaired_flows import without_unrepaired
@@ -208,13 +209,16 @@ def _close_after_success(state: ClusterState, job: Job, run: Run, *, is_newest: 
         # The job has begun a flow only by hand, or begins none any more. So no end of a flow would close these.
         kinds += [ProblemKind.FLOW, ProblemKind.UNFINISHED]
     found = [problem for kind in kinds if (problem := problem_of(state, kind, job.key)) is not None]
+    found = [problem for problem in found if not has_failing_item(state, job, problem)]
     over = without_unrepaired(state, [problem for problem in found if _is_ended_by(state, problem, run)])
     over += _limits_kept_again(state, job)
     stable = _flapping_if_stable(state, job)
     if over or stable:
         why = coded("over_succeeded" if is_newest else "over_older_slot", run.id)
         why = coded("over_stable", STABLE_OUTCOMES) if stable else why
-        close_problems(state, over + stable, why, is_well=is_newest)
+        if undone := unrepeated_failure(state, job, over, run):
+            why = coded("over_other_input", run.id, undone)
+        close_problems(state, over + stable, why, is_well=is_newest and not undone)
 
 
 def _close_for_former_step(state: ClusterState, job: Job, run: Run) -> None:

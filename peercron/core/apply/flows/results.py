@@ -70,7 +70,7 @@ def checked_end(state: ClusterState, run: Run, end: AttemptFinished) -> AttemptF
 
 
 def _failed(end: AttemptFinished, reason: str) -> AttemptFinished:
-    return replace(end, outcome=AttemptState.FAILED, reason=words(reason), result="", retry_after_ms=NO_RETRY)
+    return replace(end, outcome=AttemptState.FAILED, reason=reason, result="", retry_after_ms=NO_RETRY)
 
 
 def _has_room(state: ClusterState, run: Run, result: str) -> bool:

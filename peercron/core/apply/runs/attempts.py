@@ -124,7 +124,7 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
     if run is None or attempt is None:
         note_late_result(state, command)
         return stale_attempt(state, command.run_id, command.token)
-    command = checked_end(state, run, command)
+    reported, command = command.outcome, checked_end(state, run, command)
     if command.has_filled_disk:
         run = _pin(state, run, attempt)
     released = command.started_ms != NEVER_STARTED and _is_released(state, run, attempt)
@@ -134,6 +134,8 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
         run, attempt = _start(state, run, attempt, command.started_ms)
     # Shorten long texts instead of refusing the report: a refusal would leave the attempt live.
     reason = free_text(state.level, command.reason)[:REASON_LENGTH_MAX]
+    if command.outcome is not reported:
+        reason = stored(state.level, shortened(command.reason, REASON_LENGTH_MAX))
     run = _end_attempt(
         state,
         run,

@@ -25,6 +25,7 @@ from functools import partial
 from itertools import islice
 
 from peercron.core import placement, rules
+from peercron.core.apply.alerts.failed_inputs import note_failed_item
 from peercron.core.apply.alerts.interruptions import note_next_attempt
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import (
@@ -883,6 +884,7 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
         is_held=False,
     )
     del state.runs[run.id]
+    delivery = state.deliveries.get(run.delivery)
     is_retried = settle_item_of_run(state, run, outcome, reason, result, dropped)
     if is_retried and withdraw_flow(state, run):
         ended = replace(ended, flow=ALONE)
@@ -900,6 +902,8 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
     else:
         del state.live_runs[run.job_uid]
     ledger.record_run(state, ended, is_retried=is_retried)
+    if delivery is not None and outcome is not RunState.SUCCEEDED:
+        note_failed_item(state, run, delivery.items[0])
     state.touch(run.job_uid)
     if run.job_uid in state.deleted_jobs:
         ledger.drop_oldest_deleted_jobs(state)

@@ -30,12 +30,17 @@ def event_variables(payload: Payload) -> dict[str, str]:
     return {name: value for name, value in named.items() if value}
 
 
+def forwards_payload(task: Task) -> bool:
+    """Return whether the task is an HTTP call that sends the payload as its body."""
+    return isinstance(task, HttpTask) and not task.body and task.method.upper() not in _WITHOUT_BODY
+
+
 def with_payload(task: Task, payload: Payload) -> Task:
     """Return the task with the payload as its HTTP body.
 
     Return the task unchanged if it is not an HTTP call, already has a body, or uses GET or HEAD.
     """
-    if not isinstance(task, HttpTask) or task.body or task.method.upper() in _WITHOUT_BODY:
+    if not isinstance(task, HttpTask) or not forwards_payload(task):
         return task
     has_type = any(name.lower() == "content-type" for name, _ in task.headers)
     typed = () if has_type or not payload.content_type else (("Content-Type", payload.content_type),)

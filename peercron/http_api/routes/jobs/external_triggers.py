@@ -26,6 +26,7 @@ from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.queries.jobs.jobs_by_topic import event_topic
 from peercron.core.queries.namespaces import namespace_of_uid
+from peercron.core.queries.runs.known_params import named_params
 from peercron.core.queries.runs.lookups import skip_reason
 from peercron.core.queries.secrets import ciphertext_of
 from peercron.core.reasons import split_flaw, words
@@ -87,7 +88,8 @@ class HookCall(NamedTuple):
 @serves(api.CALL_HOOK)
 async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[StartedRun]:
     """Run a job by its webhook. The request's body, JSON or an HTML form, becomes the run's payload. The fields of the
-    body become its params. Fields that exceed the limits of params are only in the payload.
+    body become its params. A field that exceeds the limits of params is only in the payload, unless the job may need
+    it as a param: then the call is refused.
 
     If the job has a `webhook_secret`, the request needs a valid signature and no token. Otherwise it needs a token with
     scope run. GitHub's `ping` event starts no run.
@@ -116,7 +118,7 @@ async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[Starte
     if event.name == PING and "X-GitHub-Event" in request.headers:
         return api.Pong(event=PING)
     params, left_out = params_of_call(
-        call.fields, job.definition, of_service=bool(event.name), is_signed=secret is not None
+        call.fields, job.definition, named_params(state, job), of_service=bool(event.name), is_signed=secret is not None
     )
     upload, rest = await _upload(request, call.payload)
     payload = Payload((rest,) if rest else (), call.content_type, event.name, event.id, left_out)

@@ -17,9 +17,11 @@ from peercron.core.commands.runs import CancelFlow, DismissFlow, RetryFlow
 from peercron.core.model.jobs import Job
 from peercron.core.queries.flows.next_steps import without_successes
 from peercron.core.queries.flows.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
+from peercron.core.queries.runs.known_params import flaw_of_retry
+from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.slots.admission import origin_of
-from peercron.core.reasons import coded, words
-from peercron.errors import Refused
+from peercron.core.reasons import coded, split_flaw, words
+from peercron.errors import ConfigError, Problem, Refused
 from peercron.first_use import lazy_pattern
 from peercron.formats.api import flows as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
@@ -161,6 +163,8 @@ async def retry_flow(request: web.Request, body: api.FlowRetryBody) -> api.Retri
     command = RetryFlow(request.match_info["id"], own_key(request, body.from_) if body.from_ else "")
     node = node_of(request)
     state = await fresh_state(request) if body.dry_run or node.state.generation > 1 else node.state
+    if problem := flaw_of_retry(state, find_run(state, command.flow_id)):
+        raise ConfigError([Problem(*split_flaw(problem))])
     work = _work_of(state, command.flow_id)
     if not body.dry_run:
         if work is not None:

@@ -26,7 +26,8 @@ from peercron.core.preconditions import ANY_REVISION
 from peercron.core.queries.flows.unrepaired_flows import count_problems
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.nodes.job_nodes import owner
-from peercron.core.reasons import code_of, words
+from peercron.core.queries.runs.known_params import flaw_of_request
+from peercron.core.reasons import code_of, split_flaw, words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.job_slots import Slot, slots_of
 from peercron.core.schedule.moved_slots import origins_of
@@ -388,9 +389,12 @@ async def run_job(request: web.Request, body: api.RunBody) -> StartedRun:
     """Run a job now. The run waits for earlier runs of the job, unless the job's `overlap` skips it, with a reason.
 
     The run gets the `params` as variables, such as PEERCRON_PARAM_DAY for `day`. An HTTP job sends them as headers,
-    such as Peercron-Param-Day.
+    such as Peercron-Param-Day. A job with params refuses a name that neither it nor a later step has.
     """
-    done = await commit(request, RunJob(job_key(request), read_params(body.params)))
+    key, params = job_key(request), read_params(body.params)
+    if params and (problem := flaw_of_request(await fresh_state(request), key, params)):
+        raise ConfigError([Problem(*split_flaw(problem))])
+    done = await commit(request, RunJob(key, params))
     return started_run(visible_node(request).state, str(done.value))
 
 

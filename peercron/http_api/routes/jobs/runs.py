@@ -24,7 +24,10 @@ from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.queues.item_runs import queue_of_ended_run
 from peercron.core.queries.runs import lookups as run_queries
 from peercron.core.queries.runs.incoming_payloads import payload_of
+from peercron.core.queries.runs.known_params import flaw_of_retry
+from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.slots.admission import retry_of
+from peercron.core.reasons import split_flaw
 from peercron.errors import ConfigError, Problem, Refused, RunNotFound
 from peercron.first_use import lazy_pattern
 from peercron.formats.api import runs as api
@@ -259,6 +262,8 @@ async def _retry_command(request: web.Request, body: api.RunRetryBody) -> RunJob
             f"cannot retry run {run_id}: the retry would not get its item of queue {queue}; the queue repeats a failed "
             f"item by itself, and dead letters come back with: peercron queue replay {queue}",
         )
+    if problem := flaw_of_retry(state, find_run(state, run_id)):
+        raise ConfigError([Problem(*split_flaw(problem))])
     if job is not None and run["finished_at"] and not (repair := retry_of(state, run_id)).is_forced:
         await prepare_retry(node_of(request), job, run["slot"], repair.origin)
     return RunJob(run["job"], again=run_id, alone=body.alone, failed_only=body.failed)

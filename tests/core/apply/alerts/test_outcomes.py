@@ -9,16 +9,18 @@ import pytest
 from peercron.core.apply.alerts import problems
 from peercron.core.apply.restores.snapshot_restore import adopt
 from peercron.core.commands.alerts import BeginMessage, SetChannel
+from peercron.core.commands.external_triggers import CallHook
 from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.members import ExpireSession
+from peercron.core.commands.message_queues import PurgeQueue, PutItem, TakeItem
 from peercron.core.commands.runs import Backfill, CancelFlow, RetryFlow, RunJob
 from peercron.core.model.alerts import ChannelKind, NoticeKind
-from peercron.core.model.policies import Expect, FlowPolicy, Notify, Overlap
+from peercron.core.model.policies import Concurrency, Expect, FlowPolicy, Notify, Overlap
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.triggers import ManualTrigger
+from peercron.core.model.triggers import HookTrigger, ManualTrigger
 from peercron.core.queries.alerts import recipients as alert_recipients
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, OPS, SUCCEEDED, WatchedCluster
-from tests.core.builders import HOUR, NOW, SECOND
+from tests.core.builders import HOUR, NOW, SECOND, job
 
 DAY = 24 * HOUR
 THIRD = Notify(("ops",), after=3)
@@ -336,3 +338,53 @@ def test_a_job_that_breaks_its_limit_each_second_time_is_told_once_as_flapping(s
         told += shop.told()
     assert [each for each in told if each.startswith("opened")] == [*[f"opened {kind} job"] * 3, "opened flapping job"]
     assert (told[-1], shop.open()) == ("recovered flapping job", [])
+
+
+def take(shop: WatchedCluster, outcome: AttemptState) -> None:
+    """Let the job take the next item that is ready, and end its run."""
+    shop.do(TakeItem(job(shop.state).uid))
+    shop.end(outcome)
+    shop.look()
+
+
+@pytest.mark.parametrize("level", [7, 8])
+@pytest.mark.parametrize("is_purged", [False, True])
+def test_a_queue_job_is_well_only_when_its_failed_item_is_over_from_level_8_on(shop, level, is_purged) -> None:
+    shop.state.level = level
+    shop.put(trigger=ManualTrigger(), queue="default/q", concurrency=Concurrency(per_node=1))
+    for payload, outcome in ((b'"bad"', FAILED), (b'"good"', SUCCEEDED)):
+        shop.do(PutItem("default", "q", payload))
+        take(shop, outcome)
+    assert shop.told() == ["opened failed job"] + ["recovered failed job"] * (level == 7)
+    if is_purged:
+        shop.do(PurgeQueue("default", "q"))
+        shop.do(PutItem("default", "q", b'"good"'))
+    shop.now_ms += HOUR
+    take(shop, SUCCEEDED)
+    assert shop.told() == ["recovered failed job"] * (level == 8)
+
+
+def test_the_success_of_the_last_failed_item_does_not_end_the_failure_of_an_earlier_one(shop) -> None:
+    shop.put(trigger=ManualTrigger(), queue="default/q", concurrency=Concurrency(per_node=1))
+    for priority in (0, 1):
+        shop.do(PutItem("default", "q", b"1", priority=priority))
+        take(shop, FAILED)
+    shop.now_ms += HOUR
+    take(shop, SUCCEEDED)
+    assert shop.told() == ["opened failed job"]
+    take(shop, SUCCEEDED)
+    assert shop.told() == ["recovered failed job"]
+
+
+@pytest.mark.parametrize("level", [7, 8])
+@pytest.mark.parametrize("order", ["1", "2"])
+def test_a_success_with_other_params_is_no_all_clear_from_level_8_on(shop, level, order) -> None:
+    shop.state.level = level
+    shop.put(trigger=HookTrigger())
+    for given, outcome in (("1", FAILED), (order, SUCCEEDED)):
+        shop.do(CallHook("default/job", (("order", given),)))
+        shop.end(outcome)
+        shop.look()
+    is_undone = (level, order) == (8, "2")
+    assert shop.told() == ["opened failed job", "ended failed job" if is_undone else "recovered failed job"]
+    assert ("peercron run retry" in shop.why[-1]) is is_undone

@@ -9,6 +9,7 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.apply.flows import lifecycle
+from peercron.core.apply.jobs.signature_defaults import declare_parameters
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.message_queues import PutItem, TakeItem
 from peercron.core.commands.runs import ReportDefaults, RetryFlow, RunJob
@@ -18,6 +19,8 @@ from peercron.core.model.policies import Concurrency
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask
 from peercron.core.model.triggers import ManualTrigger
+from peercron.core.names import ANY_KEYWORD
+from peercron.core.queries.runs.known_params import flaw_of_request, flaw_of_retry
 from peercron.core.reasons import words
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.attempt_specs import AttemptSpec
@@ -163,3 +166,20 @@ def test_a_step_gets_no_default_in_place_of_an_argument_whose_name_is_not_known(
 @pytest.mark.parametrize("item", [5, [1], {"\udc80": 1}])
 def test_an_item_without_arguments_passes_on_the_defaults(item: Any) -> None:
     assert variables(after_call(item)) == {"DB": "prod", "DRY": "false"}
+
+
+def test_a_param_from_a_person_is_checked_by_the_cluster_or_else_by_the_function() -> None:
+    state = cluster("a")
+    put(state, "due", trigger=ManualTrigger(), task=PYTHON)
+    put(state, "charge", trigger=ManualTrigger(), after=("default/due",), params=(("to", "ops"),))
+    given = (("dryrun", "yes"), ("to", "ann"))
+    assert flaw_of_request(state, "default/due", given) == ""
+    done(state, RunJob("default/due", given))
+    assert spec_of(state, "due").env["PEERCRON_UNCHECKED_PARAMS"] == "dryrun"
+    run = only_run(state, "due")
+    assert flaw_of_retry(state, run) == flaw_of_retry(state, None) == ""
+    put(state, "due", trigger=ManualTrigger(), task=PYTHON, params=(("dry_run", "no"),))
+    assert "did you mean dry_run?" in words(flaw_of_retry(state, run))
+    assert flaw_of_request(state, "default/charge", (("TO", "ann"),)) == ""
+    declare_parameters(state, run.job_uid, (ANY_KEYWORD,))
+    assert (flaw_of_retry(state, run), "PEERCRON_UNCHECKED_PARAMS" in spec_of(state, "due").env) == ("", False)

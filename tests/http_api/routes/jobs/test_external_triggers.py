@@ -299,7 +299,7 @@ async def test_health_checks_are_listed_with_their_observers(site: Site) -> None
 async def test_a_skipped_call_is_refused_and_runs_when_it_is_sent_again(site: Site, obstacle: str, size: int) -> None:
     await put(site, "hooked", webhook=True, overlap="forbid")
     first = await site.ask("POST", "/v1/hooks/hooked" if obstacle == "overlap" else "/v1/jobs/hooked:pause", {})
-    body, headers = json.dumps({"text": "x" * size}).encode(), JSON | {"Idempotency-Key": "delivery-2"}
+    body, headers = json.dumps({"texts": ["x" * size]}).encode(), JSON | {"Idempotency-Key": "delivery-2"}
 
     answer = await site.ask("POST", "/v1/hooks/hooked", body, headers=headers)
     assert (answer.status, answer.json["code"]) == (409, "not_ready")
@@ -341,3 +341,32 @@ async def test_a_call_beyond_the_limit_gets_429_and_runs_when_it_is_sent_again(s
     assert "100 runs of hooked wait already" in refused.json["detail"]
     await site.node.finish_attempt(answers[0].json["id"])
     assert (await site.ask("POST", "/v1/hooks/hooked", b"{}", headers=headers)).status == 202
+
+
+@pytest.mark.parametrize("headers", [{}, {"X-GitHub-Event": "push"}])
+@pytest.mark.parametrize("value", ["x" * 20_000, ["x" * 20_000], "a\0b"], ids=["text", "list", "nul"])
+@pytest.mark.parametrize("has_default", ["first", "step"])
+async def test_no_default_replaces_a_field_that_does_not_fit(site: Site, has_default, value, headers) -> None:
+    defaults = {has_default: {"dir": "tmp"}}
+    await put(site, "first", webhook=True, params=defaults.get("first", {}))
+    await put(site, "step", after=["first"], params=defaults.get("step", {}))
+    answer = await site.ask("POST", "/v1/hooks/first", json.dumps({"dir": value}).encode(), headers=JSON | headers)
+    assert (answer.status, "params.dir" in str(answer.json), site.node.state.runs) == (422, True, {})
+
+
+async def test_a_field_that_the_job_names_goes_before_shorter_ones(site: Site) -> None:
+    await put(site, "open", webhook=True, params={"dir": "tmp"})
+    fields = {f"f{n}": "" for n in range(100)} | {"dir": "d" * 9_000, "log": "x" * 50_000}
+    answer = await site.ask("POST", "/v1/hooks/open", json.dumps(fields).encode(), headers=JSON)
+    assert (answer.status, answer.json["params"]["dir"]) == (202, fields["dir"])
+
+
+@pytest.mark.parametrize(
+    ("value", "headers", "status"),
+    [("x" * 20_000, {}, 422), (["x" * 20_000], {}, 202), ("x" * 20_000, {"X-GitHub-Event": "push"}, 202)],
+    ids=["text", "list", "service"],
+)
+async def test_a_command_without_params_gets_each_text_of_a_plain_call(site: Site, value, headers, status) -> None:
+    await put(site, "open", webhook=True)
+    answer = await site.ask("POST", "/v1/hooks/open", json.dumps({"dir": value}).encode(), headers=JSON | headers)
+    assert answer.status == status

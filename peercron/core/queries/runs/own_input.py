@@ -1,4 +1,7 @@
-"""Tells whether a run or a skipped step had input of its own, such as one order. No other run has done that work."""
+"""Tells whether a run or a skipped step had input of its own, such as one order. No other run has done that work.
+
+`apply` asks `failure_with_other_input`, so a change of its answers needs a new rule.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +35,22 @@ def is_input_undone(state: ClusterState, job: Job, run_id: str) -> bool:
     successes = (unpack_run(job.uid, job.key, each) for each in later if has_outcome(each, RunState.SUCCEEDED))
     own = _input_of(state, job, run)
     return not any(_input_of(state, job, each) == own for each in successes)
+
+
+def failure_with_other_input(state: ClusterState, job: Job, success: Run, since_ms: int) -> str:
+    """Return the id of the newest run that has failed since then, and whose input this success leaves undone."""
+    for packed in reversed(kept_runs(state, job.uid)):
+        run = unpack_run(job.uid, job.key, packed)
+        is_failure = (
+            run.state in (RunState.FAILED, RunState.TIMED_OUT, RunState.LOST) and (run.finished_ms or 0) >= since_ms
+        )
+        if (
+            is_failure
+            and _input_of(state, job, run) != _input_of(state, job, success)
+            and is_input_undone(state, job, run.id)
+        ):
+            return run.id
+    return ""
 
 
 def _input_of(state: ClusterState, job: Job, run: Run) -> object:
