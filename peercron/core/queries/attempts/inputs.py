@@ -38,7 +38,9 @@ def inputs_of(state: ClusterState, run: Run, definition: Definition) -> Inputs:
     if results is None or not definition.after:
         return Inputs(params, results, problem=problem)
     problem = flaw_of_results(state, results, definition)
-    first = state.jobs.get(state.job_uids.get(first_job(state, run.job_key), "")) if _is_kept(state, run) else None
+    first = (
+        state.jobs.get(state.job_uids.get(first_job(state, run.job_key), "")) if run.job_key in state.job_uids else None
+    )
     if results.flow is None or results.flow.arguments is None:
         if first is not None and takes_calls(first) and ("lost", ANY_STEP) in results.gaps:
             problem = "the flow of the repeated run is no longer kept, and neither are its arguments; call again"
@@ -51,16 +53,12 @@ def inputs_of(state: ClusterState, run: Run, definition: Definition) -> Inputs:
     hidden, why_not = _hidden(definition, arguments, [pair for pair in wanted if pair not in results.flow.params])
     names = {name for name, _ in hidden}
     params = (*[pair for pair in params if pair[0] not in names], *hidden)
-    given = set(arguments.params) & set(params)
-    json_params = tuple([name for name, _ in params if name in arguments.json_names and (name, _) in given])
+    given, json_names = set(arguments.params), set(arguments.json_names)
+    json_params = tuple([pair[0] for pair in params if pair in given and pair[0] in json_names])
     why_not = why_not or _shared_variable(definition, params)
     if not arguments.is_complete and first is not None:
         why_not = why_not or _unknown_argument(state, first, run, definition, arguments)
     return Inputs(params, results, json_params, problem or why_not)
-
-
-def _is_kept(state: ClusterState, run: Run) -> bool:
-    return run.job_key in state.job_uids
 
 
 def _hidden(definition: Definition, arguments: Arguments, candidates: list[tuple[str, str]]) -> tuple[Params, str]:

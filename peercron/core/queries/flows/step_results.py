@@ -232,8 +232,7 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
             results.note_loss(ANY_STEP, "the flow of the repeated run is no longer kept, and neither are its results")
             after = ()
         elif not repeated and join_slot is None and first_run is not None and first_run.manual:
-            for key in jobs_before(state, first.key):
-                results.gaps["not run", key] = f"{results.name(key)} leaves a result, but has not run in this flow"
+            _note_not_run(results, state, first)
         steps = (repeated or {}) | steps
     for key, step in steps.items():
         results.add(key, step)
@@ -244,6 +243,20 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
         if key not in steps and key not in results.found and _leaves_results(state, key):
             results.missing.append(f"{results.name(key)} has not run in the flow of this run")
     return results
+
+
+def _note_not_run(results: EarlierResults, state: ClusterState, first: Job) -> None:
+    for key in jobs_before(state, first.key):
+        results.gaps["not run", key] = f"{results.name(key)} leaves a result, but has not run in this flow"
+
+
+def flaw_of_start_by_hand(state: ClusterState, key: str) -> str:
+    """Return why the job `key` cannot begin a flow of its own: it would lack a result. Empty: it can."""
+    job, results = state.jobs.get(state.job_uids.get(key, "")), EarlierResults(key.partition("/")[0])
+    if job is None:
+        return ""
+    _note_not_run(results, state, job)
+    return flaw_of_results(state, results, job.definition)
 
 
 def _is_past_join(state: ClusterState, run: Run, flow: Flow | None) -> bool:
@@ -313,6 +326,8 @@ def _note_old_success(results: EarlierResults, state: ClusterState, key: str, re
             if (result := result_of_run(run)) and last_key(key) not in results.found:
                 why = f"the flow has no room for the result of {results.name(last_key(key))}"
                 results.gaps.setdefault(("objects" if result.startswith("{") else "values", last_key(key)), why)
+            elif not run.flow:  # its job had no later steps yet, so it could leave no result
+                results.gaps["lost", last_key(key)] = _too_old(results, key)
         elif key not in results.found:
             results.note_loss(last_key(key), _too_old(results, key))
             results.lost += [_too_old(results, key)] * (run is not None)

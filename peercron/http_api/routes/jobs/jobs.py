@@ -23,6 +23,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import timezone_of
 from peercron.core.names import short_name
 from peercron.core.preconditions import ANY_REVISION
+from peercron.core.queries.flows.step_results import flaw_of_start_by_hand
 from peercron.core.queries.flows.unrepaired_flows import count_problems
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.nodes.job_nodes import owner
@@ -390,10 +391,13 @@ async def run_job(request: web.Request, body: api.RunBody) -> StartedRun:
 
     The run gets the `params` as variables, such as PEERCRON_PARAM_DAY for `day`. An HTTP job sends them as headers,
     such as Peercron-Param-Day. A job with params refuses a name that neither it nor a later step has.
+    A later step of a flow is refused if it would lack the result of a job before it.
     """
     key, params = job_key(request), read_params(body.params)
     if params and (problem := flaw_of_request(await fresh_state(request), key, params)):
         raise ConfigError([Problem(*split_flaw(problem))])
+    if problem := flaw_of_start_by_hand(node_of(request).state, key):
+        raise Refused("conflict", f"cannot run {short_name(key)} by itself: {problem}")
     done = await commit(request, RunJob(key, params))
     return started_run(visible_node(request).state, str(done.value))
 

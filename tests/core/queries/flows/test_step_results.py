@@ -21,6 +21,7 @@ from peercron.core.queries.flows.packed_flows import flows_of
 from peercron.core.queries.flows.step_results import (
     EarlierResults,
     earlier_results,
+    flaw_of_start_by_hand,
 )
 from peercron.core.reasons import words
 from tests.core.builders import cluster, done, drop_unrepaired_flows, finished, job, only_run, place, put, run_row
@@ -141,6 +142,20 @@ def test_a_step_by_hand_starts_if_the_steps_before_it_leave_no_results() -> None
         end(state)
     done(state, RunJob("default/publish"))
     assert got(state) == ({}, "")
+
+
+def test_a_new_step_does_not_follow_an_old_success_that_could_leave_no_result() -> None:
+    state = cluster("a")
+    put(state, "extract", trigger=ManualTrigger())
+    done(state, Backfill("default/extract", (1,)))
+    end(state)
+    put(state, "load", trigger=ManualTrigger(), after=("default/extract",))
+    done(state, RunJob("default/extract"))
+    end(state, result=ROWS), end(state)
+    assert "extract leaves a result" in flaw_of_start_by_hand(state, "default/load")
+    assert flaw_of_start_by_hand(state, "default/extract") == flaw_of_start_by_hand(state, "default/other") == ""
+    done(state, Backfill("default/extract", (1,), judged_index=state.index))
+    assert got(state) == ({}, "extract had already succeeded for this slot, and its result is no longer kept")
 
 
 def test_a_step_by_hand_also_needs_the_result_of_a_step_further_back() -> None:
