@@ -8,7 +8,7 @@ A plain function that has left the application's process only for its timeout ne
 the process clean (`job_classes.process_state`), the process reports the end instead of exiting, and waits again.
 
 TERM cancels the attempt: `ctx.cancelled` is set, and a coroutine gets CancelledError. A plain function with a timeout
-gets an exception too, unless it looks at `ctx.cancelled` (`job_classes.function_threads`). The shepherd kills the job
+gets an exception too, unless it has read `ctx.cancelled` (`job_classes.function_threads`). The shepherd kills the job
 if it does not end within its grace period.
 
 A process that has run a job ends as Python does (`job_classes.process_exit`).
@@ -22,6 +22,7 @@ import gc
 import importlib
 import json
 import logging
+import math
 import os
 import select
 import signal
@@ -37,15 +38,16 @@ from peercron.execution.constants import IMPORT_BYTES_MAX, LINE_BYTES_MAX
 from peercron.execution.guardian.protocol import encode
 from peercron.execution.job_classes.function_threads import AttemptEnded, FunctionThreads
 from peercron.execution.job_classes.job_logging import JobLogging
+from peercron.execution.job_classes.left_tasks import await_left_tasks, end_left_work
 from peercron.execution.job_classes.process_exit import (
-    AT_A_STOP,
+    CANCELLED,
     ProcessExit,
     TermSignal,
     exit_at_once,
     exit_code_of,
     exit_if_forked,
+    has_threads_of_job,
     keep_term_from_children,
-    listed,
     remember_threads_of_imports,
 )
 from peercron.execution.job_classes.process_state import ProcessState
@@ -62,8 +64,7 @@ from peercron.jobs.tracebacks import format_interruption, format_traceback
 from peercron.system import linux
 from peercron.system.serialization.exception_json import class_path
 
-#: Exit codes of a class process.
-CANCELLED = 128 + signal.SIGTERM
+#: The exit code of a job that has raised an exception.
 FAILED = 1
 #: The class process's oom_score_adj. It is high, so that the kernel kills a job before the node when memory runs out.
 OOM_SCORE = "500"
@@ -72,9 +73,8 @@ NICE = 5
 #: Importing the cluster client (for locks, queues and state) is slow. So a class process that has been idle for this
 #: long imports the client before any job needs it.
 IDLE_S = 0.5
-#: When the job has ended, the class process closes its client, and then ends the asyncio tasks and the generators
-#: that the job has left. Each of these steps may take this long.
-LEFT_TASKS_S = 1.0
+#: When the job has ended, the class process closes its client. That may take this long.
+CLOSE_S = 1.0
 #: The shepherd gets this much of an error. It masks the text, and then keeps far less. It would read nothing after a
 #: line that is too long, and JSON may need 12 bytes for a character.
 ERROR_CHARS_MAX = LINE_BYTES_MAX // 16
@@ -132,7 +132,7 @@ def main(modules: list[str]) -> NoReturn:
     zoneinfo.reset_tzpath(())  # jobs and their schedules both use the time zones of the package tzdata
     shepherd = ShepherdSocket()
     sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr] # here it is a TextIOWrapper
-    logs, own = JobLogging(shepherd.send), ProcessExit(shepherd.send)
+    logs, own = JobLogging(), ProcessExit(shepherd.send)
     watch_thread_locals()
     keep_term_from_children()
     for module in modules:
@@ -181,11 +181,11 @@ def _exit(code: int, work: dict[str, Any], shepherd: ShepherdSocket, own: Proces
     """Exit after this work."""
     if "grace_s" not in work:  # a scan
         exit_at_once(code)
-    shepherd.send(ended=code & 0xFF)
     if own.term.has_come:  # the attempt counts as not done, so its threads must not go on with the work
-        if code != CANCELLED:
-            own.note_threads(AT_A_STOP)
         own.exit_without_threads(code)
+    if code & 0xFF in (0, *work.get("success_codes", ())):
+        own.exit(code, threads_s=math.inf)
+    shepherd.send(ended=code & 0xFF)
     own.exit(code, threads_s=work["grace_s"])
 
 
@@ -253,8 +253,10 @@ def _run_and_stay(
         is_clean = isinstance(error, Exception) and not isinstance(error, MemoryError)
     if not is_clean or own.term.has_come or not loop.is_closed():
         _exit(code, work, shepherd, own)
-    shepherd.send(ended=code)
     threads.join()
+    if has_threads_of_job():
+        _exit(code, work, shepherd, own)
+    shepherd.send(ended=code)
     del context
     if code:
         gc.collect()  # the traceback is in a cycle with the job's frames, which may hold files and their locks
@@ -276,20 +278,16 @@ def _run_in_loop(
     """Run an attempt, and end the tasks that it has left. Closes the loop if there were none."""
     remember_threads_of_imports()
     shepherd.send(begun=True)
-    ending: int | _Stopped = FAILED
     try:
         ending = threads.run(_run(job, work, shepherd, threads))
         if isinstance(ending, _Stopped):
             raise ending.error
-        if ending == 0 and asyncio.all_tasks(loop):
-            # Report the end now, so that the time for cancelling the leftover tasks does not count towards the timeout.
-            shepherd.send(ended=0)
+        if ending == 0 and (cut := loop.run_until_complete(await_left_tasks(work.get("grace_s", 0), threads.term))):
+            shepherd.send(failed=cut)
+            return FAILED
         return ending
     finally:
-        names = loop.run_until_complete(_end_left_work())
-        if names and ending != CANCELLED:
-            shepherd.send(note=f"asyncio tasks were cancelled: {listed(names)}; await them before the job returns")
-        if not names:
+        if loop.run_until_complete(end_left_work()):
             loop.remove_signal_handler(signal.SIGTERM)  # `close` would first close the pipe to which the handler writes
             threads.term.catch()
             loop.close()
@@ -363,7 +361,7 @@ async def _run(
         if threads.term.has_come:
             cancel()
         elif work.get("deadline_ms") and not is_coroutine(job.run):
-            threads.prepare(job, context, cancel, work.get("grace_s", 0))
+            threads.prepare(context, cancel, work.get("grace_s", 0))
     try:
         returned = await task
     except asyncio.CancelledError:
@@ -408,26 +406,5 @@ async def _perform(
 
 async def _close(client: ClusterClient) -> None:
     with contextlib.suppress(Exception):  # the job has ended: an error here must not change its outcome
-        async with asyncio.timeout(LEFT_TASKS_S):
+        async with asyncio.timeout(CLOSE_S):
             await client.close()
-
-
-async def _end_left_work() -> list[str]:
-    """End the tasks and the generators that the job has left, as `asyncio.run` does. Returns those that were cut."""
-    names = await _cancel_left_tasks()
-    try:
-        async with asyncio.timeout(LEFT_TASKS_S):
-            await asyncio.get_running_loop().shutdown_asyncgens()
-    except TimeoutError:
-        names.append("the end of a generator")
-    return names
-
-
-async def _cancel_left_tasks() -> list[str]:
-    """Cancel the tasks that the job left running, and wait for them for a short time. Returns their functions."""
-    tasks = asyncio.all_tasks() - {asyncio.current_task()}
-    for task in tasks:
-        task.cancel()
-    if tasks:
-        await asyncio.wait(tasks, timeout=LEFT_TASKS_S)
-    return sorted(getattr(task.get_coro(), "__qualname__", task.get_name()) for task in tasks)

@@ -175,6 +175,8 @@ class RunContext(_FactsAsAttributes):
         super().__init__(facts)
         self.cancelled: asyncio.Event = asyncio.Event()
         self.reach: Reach = reach
+        #: True: a plain function has read its `ctx.cancelled`, so it is expected to end by itself.
+        self._is_cancellation_read = False
 
     async def checkpoint(self, value: object) -> None:
         """Store a value for the next attempt: a JSON value or a dataclass.
@@ -218,8 +220,14 @@ class PlainRunContext(_FactsAsAttributes):
 
     def __init__(self, context: RunContext, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(context.facts)
-        self.cancelled: threading.Event = threading.Event()
+        self._cancelled = threading.Event()
         self._context, self._loop = context, loop
+
+    @property
+    def cancelled(self) -> threading.Event:
+        """An event that is set when the attempt must end. A function that has read it is never interrupted."""
+        self._context._is_cancellation_read = True  # noqa: SLF001 - hidden from users only
+        return self._cancelled
 
     def checkpoint(self, value: object) -> None:
         """Store a JSON value; see `RunContext.checkpoint`."""
@@ -245,6 +253,11 @@ class PlainRunContext(_FactsAsAttributes):
 
     def _wait(self, work: Coroutine[object, object, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
+
+
+def has_read_cancelled(context: RunContext) -> bool:
+    """Return whether the plain function of this run, or any code with its `ctx`, has read `ctx.cancelled`."""
+    return context._is_cancellation_read  # noqa: SLF001 - hidden from users only
 
 
 def _encode(value: object) -> str:

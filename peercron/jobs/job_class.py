@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from peercron.client.imported_jobs import note_jobs
 from peercron.clock import SystemClock
-from peercron.jobs.cancellation_checks import ContextUse, context_use
-from peercron.jobs.context import PlainRunContext, RunContext
+from peercron.jobs.context import PlainRunContext, RunContext, has_read_cancelled
 from peercron.jobs.hooks import run_hooks
 from peercron.jobs.signature_defaults import Defaults, report_defaults
 from peercron.system.serialization.json_conversion import translated
@@ -142,10 +141,10 @@ async def _run_to_end(job: Job, context: RunContext, to_thread: Callable[..., Aw
     try:
         returned = await asyncio.shield(work)
     except asyncio.CancelledError:
-        plain.cancelled.set()
+        plain._cancelled.set()  # noqa: SLF001 - the property would count as a read by the function
         returned = await work
         if not isinstance(returned, SystemExit | KeyboardInterrupt):
-            if context_use(type(job), context) is ContextUse.NEVER_LOOKS:
+            if not has_read_cancelled(context):
                 context.log.warning(RAN_TO_END)
             raise
     if isinstance(returned, SystemExit | KeyboardInterrupt):

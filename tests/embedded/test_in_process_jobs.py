@@ -320,7 +320,7 @@ async def test_an_attempt_outlives_its_connection_and_ends_with_its_function(hos
     jobs.RELEASE.set()
     result = await host.result(key)
     assert (result.outcome, result.reason) == (AttemptState.LOST, reasons.APPLICATION_ENDED)
-    assert "was lost" in (await until(lambda: failures(caplog)))[0].getMessage()
+    await until(lambda: any("was lost" in each.getMessage() for each in failures(caplog)))
 
 
 @pytest.mark.parametrize("name", ["waits", "blocks"])
@@ -518,11 +518,6 @@ async def test_a_timeout_cancels_a_coroutine_that_has_set_its_own_event(host):
     assert (await host.result(key, 5)).outcome is AttemptState.TIMED_OUT
 
 
-async def test_variables_that_a_job_cannot_get_in_the_application_give_a_note(host):
-    await host.attach()
-    result = await host.result(host.call("notes", (EnvEntry("WORD", SecretSource.LITERAL, "bye"),)))
-    assert (result.outcome, result.reason[:13]) == (AttemptState.SUCCEEDED, "note: env, en")
-    assert (await host.result(host.call("notes"))).reason == ""
 
 
 async def test_a_result_over_its_limit_and_an_output_that_cannot_be_written_are_named(host):

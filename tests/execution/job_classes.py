@@ -109,11 +109,10 @@ class Multiplies(Job):
 
 
 class LeavesThings(Job):
-    """Ends, and leaves a thread, a task and a child process running."""
+    """Ends, and leaves a daemon thread and a child process running."""
 
     async def run(self, ctx: Any) -> None:
-        threading.Thread(target=threading.Event().wait).start()
-        self.task = asyncio.create_task(asyncio.sleep(3_600))
+        threading.Thread(target=threading.Event().wait, daemon=True).start()
         child = await asyncio.create_subprocess_exec("sleep", "3600")
         (Path(ctx.params["folder"]) / "left").write_text(f"{child.pid}\n")
 

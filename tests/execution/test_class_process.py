@@ -26,6 +26,7 @@ import pytest
 
 from peercron.errors import ConfigError, Problem
 from peercron.execution import class_process
+from peercron.execution.job_classes import left_tasks
 from peercron.execution.job_classes.process_exit import TermSignal, exit_code_of
 from peercron.execution.job_classes.work import result_of
 from peercron.jobs import class_loader
@@ -63,9 +64,9 @@ def test_tasks_that_a_job_leaves_running_are_cancelled() -> None:
     async def test() -> None:
         left = asyncio.ensure_future(asyncio.sleep(60))
         await asyncio.sleep(0)
-        await class_process._cancel_left_tasks()
+        await left_tasks.end_left_work()
         assert left.cancelled()
-        await class_process._cancel_left_tasks()
+        await left_tasks.end_left_work()
 
     asyncio.run(test())
 
@@ -82,12 +83,12 @@ def test_a_worker_does_not_wait_long_for_a_task_that_cannot_be_cancelled() -> No
         left = asyncio.ensure_future(stubborn())
         await asyncio.sleep(0)
         loop.call_later(60, last.set)
-        await class_process._cancel_left_tasks()
+        await left_tasks.end_left_work()
         ended_s = loop.time()
         await left
         return ended_s
 
-    assert run_in_manual_time(test()) == class_process.LEFT_TASKS_S
+    assert run_in_manual_time(test()) == left_tasks.END_S
 
 
 @pytest.fixture
@@ -270,7 +271,7 @@ def test_only_a_job_that_got_term_counts_as_cancelled(monkeypatch: pytest.Monkey
 
     with pytest.raises(asyncio.CancelledError):
         run.run(cancels_itself)
-    assert run.run(waits) == (2.0 + class_process.LEFT_TASKS_S, class_process.CANCELLED)
+    assert run.run(waits) == (2.0 + class_process.CLOSE_S, class_process.CANCELLED)
     assert run.cancelled.is_set()
 
 

@@ -1,4 +1,4 @@
-"""A function in a process of its own does what it does as `python job.py`, or its run says what was cut."""
+"""A function in a process of its own does what it does as `python job.py`, or its run fails."""
 
 from __future__ import annotations
 
@@ -236,20 +236,17 @@ async def test_a_retired_process_calls_its_exit_handlers_and_the_log_names_a_bro
 
 
 @pytest.mark.parametrize(
-    ("body", "note"),
+    ("body", "reason"),
     [
-        (
-            "threading.Thread(target=threading.Event().wait, name='mailer').start()",
-            "after the job (kill_grace): mailer",
-        ),
         ("atexit.register(threading.Event().wait)", "its process was killed 5.1 s after the job had ended"),
         ("atexit.register(os.abort)", "its process was killed or failed after the job had ended"),
-        ("work.task = asyncio.create_task(asyncio.sleep(3600))", "asyncio tasks were cancelled: sleep"),
+        ("work.task = asyncio.create_task(asyncio.sleep(3600))", "asyncio tasks still ran 0.1 s after the job"),
+        ("work.task = asyncio.create_task(asyncio.wait_for(asyncio.Event().wait(), 0.5))", "TimeoutError"),
         ("work.file = open('/dev/full', 'w'); work.file.write('x')", "the last writes to /dev/full are lost"),
     ],
-    ids=["thread", "slow handler", "crash", "task", "full disk"],
+    ids=["slow handler", "crash", "endless task", "failing task", "full disk"],
 )
-async def test_a_run_whose_exit_is_cut_keeps_its_outcome_and_gets_a_note(fresh, body, note):
+async def test_a_run_whose_exit_is_cut_fails(fresh, body, reason):
     fresh.define(f"""
         import resource
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
@@ -259,10 +256,45 @@ async def test_a_run_whose_exit_is_cut_keeps_its_outcome_and_gets_a_note(fresh, 
             {body}
             atexit.register(write, "handler")
     """)
-    result = await fresh.call(kill_grace_ms=100)
-    assert result.reason.startswith("note: ")
-    assert note in result.reason
-    assert (result.outcome, result.exit_code, fresh.read("handler")) == ("succeeded", 0, "x")
+    result = await fresh.call(kill_grace_ms=30_000 if "wait_for" in body else 100)
+    assert (result.outcome, result.reason[: len(reason)], fresh.read("handler")) == ("failed", reason, "x")
+
+
+async def test_a_task_that_a_coroutine_has_left_does_its_work(fresh):
+    fresh.define("""
+        async def mail():
+            await asyncio.sleep(0.05)
+            write("mail")
+
+        @peercron.job
+        async def work():
+            work.task = asyncio.create_task(mail())
+    """)
+    result = await fresh.call(kill_grace_ms=30_000)
+    assert (result.outcome, result.reason, fresh.read("mail")) == ("succeeded", "", "x")
+
+
+@pytest.mark.parametrize(("end", "outcome"), [("thread", "succeeded"), ("cancel", "cancelled"), ("lease", "lost")])
+async def test_a_run_lasts_as_long_as_its_threads(node, end, outcome):
+    node.define("""
+        def mail():
+            while not os.path.exists(f"{FOLDER}/go"):
+                time.sleep(0.01)
+            write("mail")
+
+        @peercron.job
+        def work():
+            threading.Thread(target=mail, name="mailer").start()
+    """)
+    key = node.begin(kill_grace_ms=100)
+    await until(lambda: "the run waits for its threads: mailer" in node.output(key) or key in node.results, 60)
+    if end == "thread":
+        (node.folder / "go").touch()
+    elif end == "cancel":
+        node.supervisor.stop(*key, "on request")
+    else:
+        node.lease(0, 30)
+    assert ((await node.result(key)).outcome, node.read("mail")) == (outcome, "x" * (end == "thread"))
 
 
 async def test_an_endless_thread_of_an_import_holds_up_no_run_but_a_pool_of_the_import_does_its_work(fresh):
@@ -276,8 +308,7 @@ async def test_an_endless_thread_of_an_import_holds_up_no_run_but_a_pool_of_the_
             POOL.submit(lambda: (time.sleep(1.5), write("mail")))
     """)
     result = await fresh.call(kill_grace_ms=600_000, timeout_ms=0)
-    assert result.reason.startswith("note: threads were ended that an import had started: consumer;")
-    assert (result.outcome, fresh.read("mail")) == ("succeeded", "x")
+    assert (result.outcome, result.reason, fresh.read("mail")) == ("succeeded", "", "x")
 
 
 async def test_the_error_line_of_a_timeout_says_where_the_function_was(fresh):
@@ -289,32 +320,6 @@ async def test_the_error_line_of_a_timeout_says_where_the_function_was(fresh):
     """)
     result = await fresh.result(await stopped(fresh))
     assert re.search(r"interrupted in work \(shop.py, line \d+\)$", find_error_line(result.output_tail).text)
-
-
-@pytest.mark.parametrize("end", ["timeout", "cancel", "lease"])
-async def test_a_run_that_has_ended_in_time_keeps_its_outcome_during_a_slow_exit(reused, end):
-    reused.define("""
-        def stay():
-            threading.main_thread().join()
-            print("exits")
-            threading.Event().wait()
-
-        @peercron.job
-        def work(stays: bool = False):
-            if stays:
-                threading.Thread(target=stay, name="mailer").start()
-    """)
-    await reused.call()
-    timeout_ms = 2_000 if end == "timeout" else 60_000
-    key = reused.begin(params=(("stays", "true"),), timeout_ms=timeout_ms, kill_grace_ms=60_000)
-    await until(lambda: "exits" in reused.output(key) or key in reused.results)
-    if end == "cancel":
-        reused.supervisor.stop(*key, "on request")
-    elif end == "lease":
-        reused.lease(0, 30)
-    result = await reused.result(key)
-    assert result.outcome == "succeeded"
-    assert result.reason.startswith("note: threads were ended at the timeout or a stop: mailer")
 
 
 @pytest.mark.parametrize(("kind", "timeout_ms"), [("def", 0), ("def", 60_000), ("async def", 0)])
@@ -467,7 +472,7 @@ async def test_basic_config_works_and_stays_with_its_job(node):
 
 @pytest.mark.parametrize("options", ["filename=f'{FOLDER}/absent/log'", "level='info'"])
 @pytest.mark.parametrize("is_at_import", [True, False])
-async def test_a_basic_config_that_fails_leaves_the_log_in_the_output_and_gives_a_note(node, options, is_at_import):
+async def test_a_basic_config_that_fails_leaves_the_log_in_the_output_and_says_so(node, options, is_at_import):
     configures = f"logging.basicConfig({options})"
     node.define(f"""
         {configures * is_at_import}
@@ -479,7 +484,7 @@ async def test_a_basic_config_that_fails_leaves_the_log_in_the_output_and_gives_
     """)
     result = await node.call()
     assert (result.outcome, result.output_tail[-17:]) == ("succeeded", " INFO root: done\n")
-    assert result.reason.startswith("note: logging.basicConfig has failed")
+    assert (result.reason, "logging.basicConfig has failed" in result.output_tail) == ("", True)
 
 
 async def test_only_a_run_empties_the_log_file_of_its_module(reused):
@@ -589,7 +594,7 @@ async def test_a_program_that_the_function_waits_for_can_clean_up(fresh, calls):
     assert fresh.read("steps") == "program finally"
 
 
-async def test_a_function_that_raises_at_a_stop_gets_no_note_about_its_own_thread(node):
+async def test_a_function_that_raises_at_a_stop_keeps_the_reason_of_the_stop(node):
     node.define("""
         @peercron.job
         def work(ctx):
@@ -629,21 +634,66 @@ async def test_an_interrupted_function_can_store_a_checkpoint(fresh):
 
 
 @pytest.mark.parametrize("looks", ["ctx.cancelled.wait(60)", "helper(ctx)"])
-async def test_a_function_that_looks_only_after_a_long_step_is_not_interrupted(fresh, looks):
+async def test_a_function_that_has_read_the_event_is_not_interrupted(fresh, looks):
     fresh.define(f"""
-        import subprocess
-
         def helper(ctx):
-            return ctx.cancelled.wait(60)
+            return getattr(ctx, "cancel" + "led").wait(60)
 
         @peercron.job
         def work(ctx):
-            subprocess.run("echo waits; exec sleep 3600", shell=True)  # TERM reaches the child after its parent
+            ctx.cancelled.is_set()
+            print("waits")
             write("seen", str({looks}))
     """)
     result = await fresh.result(await stopped(fresh))
     assert (result.outcome, fresh.read("seen")) == ("cancelled", "True")
-    assert ("shop.helper may look" in result.output_tail) == ("helper" in looks)
+
+
+async def test_code_that_could_read_the_event_does_not_prevent_the_interrupt(fresh):
+    fresh.define("""
+        def of_a_library(request):  # as in Celery
+            return request.cancelled
+
+        def helper(ctx):
+            print("waits")
+            time.sleep(3600)
+
+        @peercron.job
+        def work(ctx):
+            try:
+                helper(ctx)
+            finally:
+                write("cleaned")
+    """)
+    await fresh.result(await stopped(fresh, kill_grace_ms=5_000))
+    assert fresh.read("cleaned") == "x"
+
+
+async def test_a_swallowed_interrupt_comes_again_but_spares_the_cleanup(fresh):
+    fresh.define("""
+        def fit():  # as in scikit-learn
+            try:
+                print("waits")
+                time.sleep(3600)
+            except KeyboardInterrupt:
+                write("steps", "swallowed ")
+
+        @peercron.job
+        def work():
+            try:
+                fit()
+                fit()
+                time.sleep(3600)
+            finally:
+                try:
+                    raise OSError
+                except OSError:
+                    time.sleep(0.2)
+                time.sleep(0.2)
+                write("steps", "cleaned")
+    """)
+    result = await fresh.result(await stopped(fresh, kill_grace_ms=5_000))
+    assert (result.outcome, fresh.read("steps")) == ("cancelled", "swallowed swallowed cleaned")
 
 
 async def test_a_function_that_cannot_be_stopped_says_that_it_ran_to_its_end(fresh):
@@ -651,7 +701,7 @@ async def test_a_function_that_cannot_be_stopped_says_that_it_ran_to_its_end(fre
         @peercron.job
         def work():
             print("waits")
-            while not sys._getframe(1).f_locals["ctx"].cancelled.wait(60): ...
+            sys._getframe(1).f_locals["ctx"]._cancelled.wait(60)
     """)
     result = await fresh.result(await stopped(fresh, timeout_ms=0))
     assert "its function has run to its end: its work may be done" in result.output_tail

@@ -94,7 +94,7 @@ LIMITS: dict[ModuleType, dict[str, object]] = {
     },
     command_process: {"PIPE_BYTES_MAX": MIB},
     tcp_exchange: {"POLL_S": 0.01},
-    class_process: {"CANCELLED": 143, "FAILED": 1, "NICE": 5, "IDLE_S": 0.5, "LEFT_TASKS_S": 1.0},
+    class_process: {"CANCELLED": 143, "FAILED": 1, "NICE": 5, "IDLE_S": 0.5, "CLOSE_S": 1.0},
 }
 
 

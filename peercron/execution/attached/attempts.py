@@ -48,10 +48,6 @@ RENEW_S: Final = 1.0
 DISK_USAGE_S: Final = 1.0
 #: For each process, the node remembers this many runs of which it had a shard.
 SHARED_RUNS_MAX: Final = 64
-KEYS_IGNORED: Final = (
-    "env, env_file, cwd, memory_max and processes_max have no effect in the application's process; "
-    "remove them, or give the job a process of its own on Linux with in_process=False"
-)
 
 log = logging.getLogger(__name__)
 
@@ -77,9 +73,6 @@ class _Attempt:
     started_ms: int | None = None
     #: When it was sent, if its process may mark the record instead of sending `Begun`.
     marks_from_ms: int | None = None
-    #: Notes that are appended to the attempt's reason. The record stores them too, because a node that adopts the
-    #: attempt does not get the whole spec.
-    notes: str = ""
     #: The path of its record, and the state of the disk at its start. None: there is none.
     record: Path | None = None
     disk_usage: DiskUsage | None = None
@@ -143,9 +136,8 @@ class AttachedAttempts:
         """Take over the attempts that processes hold from an earlier node, and return them. Raises OSError."""
         for path, record in (await asyncio.to_thread(records.held_records, self._data_dir)).items():
             spec = AttemptSpec(**record["spec"], task=ClassTask(record["target"]), env={})
-            notes = record.get("notes", "")  # an older node has written none
             deadlines = record["timeout_at"], record["deadline_at"]
-            self._follow(_Attempt(spec, path.stem, *deadlines, was_sent=True, notes=notes, record=path))
+            self._follow(_Attempt(spec, path.stem, *deadlines, was_sent=True, record=path))
         # Adopted attempts get time for the first lease. The reconciler starts no others before it.
         self._stop_at = lease.now() + ATTACH_WAIT_S if self._attempts else -math.inf
         self._has_adopted = True
@@ -329,7 +321,6 @@ class AttachedAttempts:
         """Returns False if the attempt has ended, because its record could not be written."""
         spec = attempt.spec
         attempt.timeout_at = lease.now() + spec.timeout_ms / 1_000 if spec.timeout_ms else math.inf
-        attempt.notes = _notes_on(spec, task)
         if not self.keeps_records:
             return True
         record = {
@@ -337,7 +328,6 @@ class AttachedAttempts:
             "target": task.target,
             "timeout_at": attempt.timeout_at,
             "deadline_at": attempt.deadline_at,
-            "notes": attempt.notes,
         }
         try:
             attempt.record = records.write_record_anywhere(self._data_dir, f"{attempt.key}.json", record)
@@ -415,7 +405,6 @@ class AttachedAttempts:
         del self._attempts[attempt.key]
         if forced is None or not end.was_cancelled:
             forced = _ForcedEnd(AttemptState(end.outcome), end.reason)
-        reason = reasons.with_warning(forced.reason, "" if end.never_started else attempt.notes)
         usage = None if forced.outcome is AttemptState.SUCCEEDED or end.never_started else attempt.disk_usage
         result = AttemptResult(
             spec.run_id,
@@ -424,7 +413,7 @@ class AttachedAttempts:
             exit_code=None if end.exit_code is None else int(end.exit_code),
             started_ms=attempt.started_ms if end.started_ms is None else end.started_ms,
             finished_ms=end.finished_ms or self._clock.wall_ms(),
-            reason=reason[:REASON_CHARS_MAX],
+            reason=forced.reason[:REASON_CHARS_MAX],
             output_tail=end.output_tail,
             deadline_passed=forced.deadline_passed,
             never_started=end.never_started and forced.outcome is AttemptState.LOST,
@@ -468,9 +457,6 @@ class AttachedAttempts:
             attempt.changed.set()
 
 
-def _notes_on(spec: AttemptSpec, task: ClassTask) -> str:
-    """Return what the attempt lacks. The code refuses such keys, but an edit in the cluster can add them."""
-    return noted(KEYS_IGNORED * has_own_process_keys(spec, task))
 
 
 def _send_cancel(attempt: _Attempt) -> None:

@@ -20,21 +20,21 @@ from typing import Any, Final, TypeVar
 
 from peercron.execution.job_classes.process_exit import TermSignal, exit_if_forked
 from peercron.execution.job_classes.thread_locals import own_thread_locals
-from peercron.jobs.cancellation_checks import ContextUse, context_use, looking_code
-from peercron.jobs.context import RunContext
+from peercron.jobs.context import RunContext, has_read_cancelled
 from peercron.jobs.django_setup import close_django_connections
-from peercron.jobs.job_class import Job
 
 T = TypeVar("T")
-GOES_ON: Final = "the function is not interrupted: it hands on its ctx, and {} may look at ctx.cancelled\n"
 #: A program that the function waits for gets this part of `kill_grace` to end. The rest is for the function's cleanup.
 PROGRAM_SHARE: Final = 0.5
-#: The pause between two looks at that program.
+#: The pause between two looks at that program, and at a function that has got its interrupt.
 POLL_S: Final = 0.01
+#: An interrupt is looked for behind at most so many errors of the cleanup.
+CAUSES_MAX: Final = 16
+_WHY: Final = "the attempt has timed out, or was stopped"
 
 
 class AttemptEnded(KeyboardInterrupt):
-    """Interrupts a plain function. Libraries clean up after this kind of exception, and none of them retries."""
+    """Interrupts a plain function. Libraries clean up after this kind of exception, and few of them go on."""
 
 
 class FunctionThreads:
@@ -48,14 +48,13 @@ class FunctionThreads:
         #: The call that waits for the main thread, and the future for its outcome.
         self._waiting: tuple[Callable[[], Any], asyncio.Future[Any]] | None = None
         #: None: the function is never interrupted.
-        self._use: ContextUse | None = None
-        self._job, self._grace_s = Job, 0.0
+        self._context: RunContext | None = None
+        self._grace_s, self._is_in_function = 0.0, False
         self._cancel: Callable[[], None] = lambda: None
 
-    def prepare(self, job: type[Job], context: RunContext, cancel: Callable[[], None], grace_s: float) -> None:
-        """Let TERM interrupt the function, unless it looks at `ctx.cancelled`. `cancel` cancels the run in its loop."""
-        self._job, self._grace_s, use = job, grace_s, context_use(job, context)
-        self._use, self._cancel = None if use is ContextUse.LOOKS else use, cancel
+    def prepare(self, context: RunContext, cancel: Callable[[], None], grace_s: float) -> None:
+        """Let TERM interrupt the function, unless it has read `ctx.cancelled`. `cancel` cancels the run in its loop."""
+        self._context, self._cancel, self._grace_s = context, cancel, grace_s
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run the event loop until the coroutine has ended. The loop changes its thread while a call needs this one."""
@@ -82,7 +81,7 @@ class FunctionThreads:
     def call(self, function: Callable[..., Any], *arguments: Any) -> Awaitable[Any]:
         """Like `asyncio.to_thread`."""
         context = contextvars.copy_context()
-        if self._use is None:
+        if self._context is None:
             return self._loop.run_in_executor(self._executor, context.run, self._call_there, function, arguments)
         self._waiting = lambda: context.run(self._call_until_term, function, arguments), self._loop.create_future()
         self._loop.stop()
@@ -91,7 +90,7 @@ class FunctionThreads:
     def join(self) -> None:
         """Wait for the second thread, and let go of the run, whose exception may hold files and their locks."""
         self._executor.shutdown()
-        self._cancel = lambda: None
+        self._context, self._cancel = None, lambda: None
 
     def _call_there(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         self.native_id = threading.get_native_id()
@@ -121,20 +120,48 @@ class FunctionThreads:
     def _call_until_term(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         def call() -> Any:
             try:
+                self._is_in_function = True
                 self.term.catch(self._interrupt, interrupts=True)
                 return function(*arguments)
             finally:
+                self._is_in_function = False
                 self.term.catch()
 
         return _call(call, ())
 
+    def _must_be_interrupted(self) -> bool:
+        return self._is_in_function and self._context is not None and not has_read_cancelled(self._context)
+
     def _interrupt(self) -> None:
         self._loop.call_soon_threadsafe(self._cancel)
-        if self._use is ContextUse.NEVER_LOOKS or not (name := looking_code(self._job)):
+        if self._must_be_interrupted():
             _wait_for_program(self._grace_s * PROGRAM_SHARE)
-            raise AttemptEnded("the attempt has timed out, or was stopped")
-        with suppress(OSError, ValueError, RuntimeError):  # the job has closed the stream, or is writing to it
-            sys.stderr.write(GOES_ON.format(name))
+            self._loop.call_soon_threadsafe(self._loop.call_later, POLL_S, self._watch)
+            raise AttemptEnded(_WHY)
+
+    def _watch(self) -> None:
+        """Send TERM again whenever the function goes on although it was interrupted. Runs in the event loop."""
+        if self._must_be_interrupted():
+            if not _is_cleaning_up():
+                self.term.repeat(self._interrupt_again)
+            self._loop.call_later(POLL_S, self._watch)
+
+    def _interrupt_again(self) -> None:
+        if self._must_be_interrupted() and not _is_cleaning_up():
+            raise AttemptEnded(_WHY)
+
+
+def _is_cleaning_up() -> bool:
+    """Return whether the main thread is in a `finally`, `except` or `__exit__` that an interrupt has led to.
+
+    On its way, an interrupt also closes generators and cancels tasks. None of these exceptions is an `Exception`.
+    """
+    handled: Any = sys._current_exceptions().get(threading.main_thread().ident or 0)  # noqa: SLF001 - it is documented
+    error = handled[1] if isinstance(handled, tuple) else handled  # a tuple before Python 3.12
+    for _ in range(CAUSES_MAX):
+        if isinstance(error, Exception):
+            error = error.__context__
+    return error is not None and not isinstance(error, Exception)
 
 
 def _wait_for_program(seconds: float) -> None:

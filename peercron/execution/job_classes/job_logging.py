@@ -11,7 +11,6 @@ import inspect
 import logging
 import os
 import sys
-from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, cast
 
@@ -20,6 +19,8 @@ from peercron.jobs.job_class import describe_error
 
 FORMAT: Final = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 _BASIC_CONFIG: Final = inspect.unwrap(logging.basicConfig)
+
+log = logging.getLogger("peercron.job")
 
 
 @dataclass(eq=False)
@@ -36,12 +37,11 @@ class _Config:
 
 
 class JobLogging:
-    """Sets up the log of this process. `send` sends a message to the shepherd."""
+    """Sets up the log of this process."""
 
-    def __init__(self, send: Callable[..., None]) -> None:
-        self._send = send
-        #: Module -> the note about the call that has failed in its import.
-        self._notes: dict[str, str] = {}
+    def __init__(self) -> None:
+        #: Module -> the line for the output about the call that has failed in its import.
+        self._errors: dict[str, str] = {}
         _BASIC_CONFIG(level=logging.INFO, format=FORMAT)
         self._active = self._default = _Config(list(logging.root.handlers), logging.INFO)
         #: Module or "module:Class" -> what it has configured.
@@ -64,8 +64,8 @@ class JobLogging:
         of_module = self._configs.get(module)
         self._owner, self._is_configured = owner, of_module is not None
         self._activate(self._configs.get(owner) or of_module or self._shared or self._default)
-        if job and module in self._notes:
-            self._send(note=self._notes[module])
+        if job and module in self._errors:
+            log.warning("%s", self._errors[module])
         if job and self._active.empties_file:
             self._active.empties_file = False
             with suppress(OSError):  # it is no regular file
@@ -86,11 +86,11 @@ class JobLogging:
             self._activate(earlier)
             if is_forced or not isinstance(error, Exception):
                 raise
-            note = f"logging.basicConfig has failed, so the log is in the output; correct it: {describe_error(error)}"
+            line = f"logging.basicConfig has failed, so the log is in the output; correct it: {describe_error(error)}"
             if is_run:
-                self._send(note=note)
+                log.warning("%s", line)
             else:
-                self._notes[self._owner] = note
+                self._errors[self._owner] = line
             return
         self._active, self._is_configured = _Config(list(root.handlers), root.level, is_forced, empties_file), True
         if replaced := self._configs.get(self._owner):

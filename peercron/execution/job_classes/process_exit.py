@@ -1,6 +1,6 @@
 """Ends a class process as Python does: it waits for threads, calls the exit handlers, and writes out open files.
 
-The outcome of the run is fixed before that. The shepherd kills a process whose exit takes too long, and adds a note.
+The threads of a job that has succeeded are part of its run. The shepherd limits the time of the rest of the exit.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import atexit
 import gc
 import io
 import logging
+import math
 import os
 import signal
 import stat
@@ -23,10 +24,11 @@ from peercron.execution.constants import PROCESS_NAMES_MAX
 from peercron.execution.lease import now
 from peercron.jobs.tracebacks import format_traceback
 
-#: Threads get the job's `kill_grace` to end, and at least this long. A process that has waited for a run gives them
-#: only this long: they are from its imports, and the exit handlers need the rest of its time.
+#: The threads of a failed job get its `kill_grace` to end, and at least this long. A process that has waited for a run
+#: gives them only this long: they are from its imports, and the exit handlers need the rest of its time.
 THREADS_S_MIN: Final = 1.0
-AT_A_STOP: Final = "at the timeout or a stop"
+#: The exit code of a run that TERM has ended.
+CANCELLED: Final = 128 + signal.SIGTERM
 #: The threads that modules have started during their import. These usually never end, so the exit does not wait for
 #: them. A wait would delay each run, also the runs of other modules.
 _threads_of_imports: set[threading.Thread] = set()
@@ -44,57 +46,67 @@ class ProcessExit:
         atexit.register(self._after_handlers)
 
     def flush_files(self) -> None:
-        if note := self.files.flush():
-            self._send(note=note)
+        if failure := self.files.flush():
+            self._send(failed=failure)
 
     def exit(self, code: int, threads_s: float) -> NoReturn:
-        """Exit as Python does, but wait for threads only this long, or until TERM."""
+        """Exit as Python does, but wait for threads only this long, or until TERM. Then report the end of the job."""
         self._has_begun, is_over = True, threading.Event()
         self.term.has_come = False
         self.term.catch(is_over.set, interrupts=True)
         gc.unfreeze()
-        atexit.register(self._calls_handlers.acquire)
-        with suppress(RuntimeError):  # no further thread can start; the shepherd still limits the exit
+        atexit.register(self._before_handlers, code)
+        try:
             arguments = (code, is_over, max(threads_s, THREADS_S_MIN))
             threading.Thread(target=self._limit_threads, args=arguments, name="peercron exit", daemon=True).start()
+        except RuntimeError:  # no further thread can start, so the shepherd must limit the exit
+            self._send(ended=code & 0xFF)
         sys.exit(code & 0xFF)
-
-    def note_threads(self, when: str) -> None:
-        """Send a note if there are threads for which Python would wait."""
-        if names := [each.name for each in _awaited_threads()]:
-            advice = "join them before the job returns, or make them daemons"
-            self._send(note=f"threads were ended {when}: {listed(names)}; {advice}")
 
     def exit_without_threads(self, code: int) -> NoReturn:
         """Call the exit handlers, and exit. The other threads end in the middle of their work."""
         self._has_begun = True
+        self._send(ended=code & 0xFF)
         atexit._run_exitfuncs()  # noqa: SLF001 - Python's own exit would first wait for the threads
         exit_at_once(code)
 
-    def _limit_threads(self, code: int, is_over: threading.Event, threads_s: float) -> None:
-        when = self._wait_for_threads(is_over, threads_s)
-        if _awaited_threads() and self._calls_handlers.acquire(blocking=False):
-            self.note_threads(when)
-            self.exit_without_threads(code)
+    def _before_handlers(self, code: int) -> None:
+        self._calls_handlers.acquire()
+        self._send(ended=code & 0xFF)
 
-    def _wait_for_threads(self, is_over: threading.Event, threads_s: float) -> str:
-        """Return when the remaining threads must end, with the words for the note."""
-        until_s = now() + threads_s
-        while (left_s := until_s - now()) > 0:
-            if is_over.wait(min(left_s, THREADS_S_MIN)):
-                return AT_A_STOP
-            # Python first lets the pools of `concurrent.futures` finish. Only then does its main thread count as ended.
-            if not threading.main_thread().is_alive() and _threads_of_imports.issuperset(_awaited_threads()):
-                return "that an import had started"
-        return f"{threads_s:g} s after the job (kill_grace)"
+    def _limit_threads(self, code: int, is_over: threading.Event, threads_s: float) -> None:
+        self._wait_for_threads(is_over, threads_s)
+        if _awaited_threads() and self._calls_handlers.acquire(blocking=False):
+            is_cut = is_over.is_set() and threads_s == math.inf and _has_work_in_threads()
+            self.exit_without_threads(CANCELLED if is_cut else code)
+
+    def _wait_for_threads(self, is_over: threading.Event, threads_s: float) -> None:
+        until_s, is_told = now() + threads_s, threads_s < math.inf
+        while (left_s := until_s - now()) > 0 and not is_over.wait(min(left_s, THREADS_S_MIN)):
+            if not _has_work_in_threads():
+                return
+            if not is_told:
+                names, is_told = listed([each.name for each in _awaited_threads()]), True
+                with suppress(OSError, ValueError):  # the job has closed the stream
+                    sys.stderr.write(f"the run waits for its threads: {names}; make an endless one a daemon\n")
 
     def _after_handlers(self) -> None:
         if self._has_begun:
             self.flush_files()
-            if note := self.files.close_compressed():
-                self._send(note=note)
+            if failure := self.files.close_compressed():
+                self._send(failed=failure)
             if threading.current_thread() is threading.main_thread():
                 signal.signal(signal.SIGTERM, signal.SIG_IGN)  # Python drops its handlers before it closes the files
+
+
+def has_threads_of_job() -> bool:
+    """Return whether the job has left a thread for which Python would wait."""
+    return not _threads_of_imports.issuperset(_awaited_threads())
+
+
+def _has_work_in_threads() -> bool:
+    # Python's exit first lets the pools of `concurrent.futures` finish. Only then does its main thread count as ended.
+    return threading.main_thread().is_alive() or has_threads_of_job()
 
 
 def remember_threads_of_imports() -> None:
@@ -107,7 +119,7 @@ def _awaited_threads() -> list[threading.Thread]:
 
 
 def listed(names: list[str]) -> str:
-    """Return the first names, for a note."""
+    """Return the first names, for a message."""
     different = list(dict.fromkeys(names))
     return ", ".join(name[:40] for name in different[:PROCESS_NAMES_MAX]) + ", …" * (len(different) > PROCESS_NAMES_MAX)
 
@@ -164,6 +176,11 @@ class TermSignal:
         if self.has_come:
             self._handle()
 
+    def repeat(self, action: Callable[[], object]) -> None:
+        """Let another TERM call `action` in the main thread. Works in any thread."""
+        self._action = action
+        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+
     def _handle(self, *_: object) -> None:
         self.has_come = True
         action, self._action = self._action, None
@@ -214,28 +231,28 @@ class OpenFiles:
             self._count, self._descriptors = len(self._files), descriptors
 
     def flush(self) -> str:
-        """Write out all buffers. Returns a note about a file that has refused that, or ""."""
+        """Write out all buffers. Returns the reason if a file has refused that, or ""."""
         _flush_log_handlers()
         self.search()
-        note = ""
+        failure = ""
         for file in list(self._files):
-            note = _write_out(file, file.flush) or note
-        return note
+            failure = _write_out(file, file.flush) or failure
+        return failure
 
     def close_compressed(self) -> str:
-        """Give compressed files their end, after a `flush`. Returns a note as that does.
+        """Give compressed files their end, after a `flush`. Returns a reason as that does.
 
         Python's exit may close the file below such a one first.
         """
         if not self._files:
             return ""
         gc.unfreeze()
-        objects, note = gc.get_objects(), ""
+        objects, failure = gc.get_objects(), ""
         for module, name in _COMPRESSED.items():
             kind = getattr(sys.modules.get(module), name, ())
             for file in [each for each in objects if issubclass(type(each), kind)]:
-                note = _write_out(file, file.close) or note
-        return note
+                failure = _write_out(file, file.close) or failure
+        return failure
 
 
 def _write_out(file: Any, write: Callable[[], object]) -> str:
