@@ -371,6 +371,10 @@ class ClusterState:
     unrepaired_weights: dict[str, int] = since(7, default_factory=dict)
     #: Name -> trace of a namespace whose settings were deleted, for the last ENDED_NAMESPACES_KEPT, oldest first.
     ended_namespaces: dict[str, EndedNamespace] = since(7, default_factory=dict)
+    #: Version of a module -> index at which it was deployed, the oldest first; see `queries.nodes.code_versions`.
+    code_versions: dict[str, int] = since(8, default_factory=dict)
+    #: Id of a member or a worker -> (owner of jobs, digest) for each module that it has imported (absent: none).
+    node_code: dict[str, tuple[tuple[str, str], ...]] = since(8, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

@@ -535,3 +535,7 @@ assert PAYLOAD_PART_BYTES_MAX <= PAYLOAD_BYTES_MAX < PAYLOADS_BYTES_MAX
 assert 100 * (ITEM_VARIABLE_BYTES_MAX + 4 * RESULT_BYTES_MAX) < CALL_RESULTS_BYTES_MAX
 assert ITEM_BYTES_MAX <= RECEIVED_BYTES_MAX <= ITEMS_BYTES_MAX
 assert DONE_KEYS_KEPT // QUEUES_MAX >= 100
+#: The cluster remembers the order of so many versions of imported modules, and the versions of so many modules of one
+#: node. A further module is imported without a comparison.
+CODE_VERSIONS_KEPT = 2_048
+NODE_MODULES_MAX = 256

@@ -226,7 +226,9 @@ class ApplicationJobs:
                 attempt.is_forgotten = True
                 self._drop_if_done(attempt)
             case messages.Describe():
-                found = [self._modules.describe(module, message.keys) for module in message.modules]
+                found = [
+                    self._modules.describe(module, message.keys, sources=message.sources) for module in message.modules
+                ]
                 self._send(messages.Described(found))
             case messages.Imported():
                 self._imported_s = message.loaded_s

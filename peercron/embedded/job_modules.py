@@ -135,7 +135,7 @@ class JobModules:
             changed_s=SystemClock().monotonic() - (SystemClock().wall_ms() / 1_000 - _last_change()),
         )
 
-    def describe(self, name: str, keys: Sequence[str]) -> dict[str, Any]:
+    def describe(self, name: str, keys: Sequence[str], *, sources: bool = False) -> dict[str, Any]:
         """Return the fields of `execution.interfaces.ImportedModule`. `keys` are the keys of a job in jobs.toml."""
         if name in self._problems:
             return {"module": name, **self._problems[name]}
@@ -145,7 +145,8 @@ class JobModules:
             document = class_loader.document_of(module, name, keys, failed=failed, runs_here=self._runs_here)
         except Exception as error:  # noqa: BLE001 - an attribute of a job may be code of the application
             return {"module": name, **class_loader.import_problem(error)}
-        return {"module": name, "document": document}
+        more = {"sources": class_loader.source_checksums(module)} if sources else {}
+        return {"module": name, "document": document, **more}
 
     def find(self, target: str) -> type[Job] | None:
         """Return the job with the name "module:Class", if this process has imported it and may run it."""

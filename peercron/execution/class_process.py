@@ -323,7 +323,9 @@ def _do_work(assignment: dict[str, Any], shepherd: ShepherdSocket, term: TermSig
 
 def _scan(work: dict[str, Any], shepherd: ShepherdSocket) -> None:
     """Write a file for the node, with the jobs that each module defines. See `interfaces.ImportedModule`."""
-    text = json.dumps([{"module": module, **_import_jobs(module)} for module in work["scan"]]).encode()
+    text = json.dumps(
+        [{"module": module, **_import_jobs(module, with_sources="sources" in work)} for module in work["scan"]]
+    ).encode()
     if len(text) > IMPORT_BYTES_MAX:
         shepherd.send(failed=f"the job definitions take {len(text)} bytes; at most {IMPORT_BYTES_MAX} are allowed")
         sys.exit(FAILED)
@@ -331,13 +333,15 @@ def _scan(work: dict[str, Any], shepherd: ShepherdSocket) -> None:
         file.write(text)
 
 
-def _import_jobs(module: str) -> dict[str, Any]:
+def _import_jobs(module: str, *, with_sources: bool = False) -> dict[str, Any]:
     """Import a module, and return {"document": its jobs}.
 
-    If that fails, return a dict with the key "problem", and for some errors also "traceback".
+    If that fails, return a dict with the key "problem", and for some errors also "traceback". A node of
+    0.7.0 does not ask for "sources", and would not understand them.
     """
     try:
-        return {"document": class_loader.document(module)}
+        found = {"document": class_loader.document(module)}
+        return {**found, "sources": class_loader.source_checksums(sys.modules[module])} if with_sources else found
     except (Exception, SystemExit) as error:  # noqa: BLE001 - whatever the module raised is why it failed
         return class_loader.import_problem(error)
 

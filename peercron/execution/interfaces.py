@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol
@@ -110,6 +112,16 @@ class ImportedModule:
     problem: str = ""
     #: The traceback of the failed import. Empty: there is none.
     traceback: str = ""
+    #: The checksums of the files that define its jobs. A process of release 0.7.0 gives none.
+    sources: Sequence[int] = ()
+
+    @property
+    def digest(self) -> str:
+        """Return a name for this version of the module, which all hosts with the same code share. "": it has failed."""
+        if self.document is None:
+            return ""
+        text = json.dumps([self.document["jobs"], list(self.sources)], sort_keys=True)
+        return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
 
     @property
     def is_missing(self) -> bool:

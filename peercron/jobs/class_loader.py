@@ -106,6 +106,11 @@ def document_of(
     return {"version": 1, "owner": f"{IMPORT_OWNER}{name}", "jobs": tables} | further
 
 
+def source_checksums(module: ModuleType) -> list[int]:
+    """Return the checksums of the files that define the jobs of a loaded module."""
+    return sorted({kind._source_checksum for kind in job_classes(module)})  # noqa: SLF001 - hidden from users only
+
+
 def parameters_of(kind: type[Job]) -> list[str]:
     """Return the parameters of a job's function that params fill. A class has none."""
     names = vars(kind)["_parameters"].declared() if "_keywords" in vars(kind) else ()

@@ -13,6 +13,7 @@ from peercron.clock import SystemClock
 from peercron.jobs.context import PlainRunContext, RunContext, has_read_cancelled
 from peercron.jobs.hooks import run_hooks
 from peercron.jobs.signature_defaults import Defaults, report_defaults
+from peercron.jobs.source_checksums import source_checksum
 from peercron.system.serialization.json_conversion import translated
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
@@ -57,10 +58,12 @@ class Job:
     in_process: ClassVar[bool | None] = None
     #: When the class was defined, in monotonic seconds. A forked process has the value, and the code, of its parent.
     _defined_s: ClassVar[float] = 0.0
+    #: A checksum of the file of its module at that time.
+    _source_checksum: ClassVar[int] = 0
 
     def __init_subclass__(cls, **keys: Any) -> None:
         super().__init_subclass__(**keys)
-        cls._defined_s = SystemClock().monotonic()
+        cls._defined_s, cls._source_checksum = SystemClock().monotonic(), source_checksum(cls.__module__)
         if not vars(cls).get("abstract"):
             note_jobs()
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from peercron.client.pins import given_url, pin_in
-from peercron.core.commands.members import ExpireSession, StopSession
+from peercron.core.commands.members import ExpireSession, SetProcesses, StopSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import WORKERS_MAX
 from peercron.core.model.members import MemberInfo
@@ -21,7 +21,7 @@ from peercron.errors import ConfigError, PeercronError, Problem, ProposalError, 
 from peercron.execution.interfaces import AttemptResult
 from peercron.execution.probes.schedule import ProberProtocol, target
 from peercron.execution.reconciler.health_reports import Duty, HealthReports
-from peercron.execution.reconciler.process_count import keep_count_reported
+from peercron.execution.reconciler.process_count import REPORT_TIMEOUT_S, keep_count_reported
 from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.execution.stop_wait import wait_for_runs
 from peercron.execution.supervisor import application_of, jobs_at_stop, stop_wait_s
@@ -215,6 +215,9 @@ class Worker:
                 log.error("import_failed", extra={"module_name": each.module, "reason": each.problem} | more)
             elif again:
                 log.info("module_reloaded", extra={"module_name": each.module})
+        if again and (session := self._open_session()):
+            with suppress(ProposalError):  # the cluster then keeps its note of the classes that this worker lacked
+                await self.session.reports.submit(SetProcesses(self.id, session, 1), REPORT_TIMEOUT_S)
 
     async def stop(self, *, restart: bool = False) -> None:
         """Take no new runs, wait for the attempts, end them and the session, and close all.

@@ -31,6 +31,7 @@ from peercron.core.commands.jobs import (
 )
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
+from peercron.core.commands.members import ReportCode
 from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
 from peercron.core.commands.message_queues import (
     AckItems,
@@ -502,6 +503,10 @@ def _checkpoint(dice: Random, state: ClusterState) -> Command:
     data = dice.randbytes(3)
     if state.level >= 7 and data[0] % 6 == 1:
         return PinRun(run_id, token)
+    if state.level >= 8 and data[0] % 6 == 2:
+        members = [*state.members, "id-x"]
+        deployed = ("import:shop",) * (data[2] % 2)
+        return ReportCode(members[data[1] % len(members)], (("import:shop", str(data[2] % 3)),), deployed)
     if state.level >= 6 and data[0] % 3 == 0:
         return ReportDefaults(run_id, token, (("db", data.hex()),))
     return Checkpoint(run_id, token, data)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator
+from itertools import chain
 from typing import Final
 
 from peercron.access.expiring_tokens import expires_soon, subjects_of
@@ -31,6 +32,7 @@ from peercron.system.cooperative_iteration import filter_cooperatively, iterate_
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.units import format_instant
 from peercron.views.findings import Severity
+from peercron.views.problems.old_code import members_with_old_code
 from peercron.views.problems.repeating_nodes import repeating_nodes
 from peercron.views.problems.state_differences import OF_COMPARISONS
 from peercron.views.problems.stuck_calls import stuck_calls
@@ -41,6 +43,8 @@ LOOK_EVERY_S: Final = 10.0
 #: A problem is reported only after it has lasted this long. Likewise, its end is reported only after it has been gone
 #: this long. Problems of jobs are an exception: they are reported at once.
 STEADY_S: Final = 20.0
+#: Members have different code during each deployment. So that problem is reported only after this time.
+DEPLOYMENT_S: Final = 600.0
 REPORT_S: Final = 5.0
 #: At most this many nodes have an alert about repeated runs at a time. One bad network can hit thousands of workers.
 REPEATS_ALERTS_MAX: Final = 20
@@ -125,7 +129,8 @@ class ProblemWatcher:
             if report.kind not in OF_JOBS:
                 name = problem_id(report.kind, report.subject)
                 differs_since_s[name] = self._differs_since_s.get(name, now_s)
-                if now_s - differs_since_s[name] < STEADY_S:
+                may_be_deployment = report.kind is ProblemKind.OLD_CODE and report.is_open
+                if now_s - differs_since_s[name] < (DEPLOYMENT_S if may_be_deployment else STEADY_S):
                     continue
             reports.append(report)
         self._differs_since_s = differs_since_s
@@ -174,7 +179,7 @@ def _of_cluster(node: NodePort, now_ms: int) -> Iterator[ProblemReport | None]:
     yield from problems_of_jobs(state, now_ms)
     yield from _of_repeating_nodes(state, now_ms)
     yield from _of_tokens(state, now_ms)
-    for problem in stuck_calls(state, now_ms):
+    for problem in chain(stuck_calls(state, now_ms), members_with_old_code(state, now_ms)):
         yield problem and ProblemReport(ProblemKind(problem.kind), problem.subject, True, reason=problem.reason)
     for queue in tuple(state.queues.values()):
         yield None

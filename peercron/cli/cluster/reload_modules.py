@@ -35,7 +35,7 @@ def reload_modules(node: str | None) -> int:
     """Let the nodes import their Python modules again.
 
     These are the modules that the node option --import names. New runs get the new code. Active runs finish with the
-    old code. If a module cannot be imported, its jobs stay as they are.
+    old code. If a module cannot be imported, or another node has newer code of it, its jobs stay as they are.
 
     Exit codes: 0 if all modules were imported, 1 if a module or a node failed.
     """

@@ -36,6 +36,7 @@ import peercron.core.apply.flows.retry_and_cancel
 import peercron.core.apply.jobs.job_file_uploads
 import peercron.core.apply.jobs.jobs
 import peercron.core.apply.jobs.signature_defaults
+import peercron.core.apply.members.code_versions
 import peercron.core.apply.members.health_results
 import peercron.core.apply.members.member_sessions
 import peercron.core.apply.members.members

@@ -58,6 +58,17 @@ class SetProcesses(Command):
     processes: int
 
 
+@command("report_code", since=8)
+class ReportCode(Command):
+    """Store which versions of its modules a node has imported. It no longer counts as lacking any class."""
+
+    member: str  # the `MemberInfo.id` of the member or worker
+    #: Pairs of (owner of the module's jobs, digest of the module).
+    modules: tuple[tuple[str, str], ...]
+    #: The owners whose version now counts as the newest one.
+    deployed: tuple[str, ...]
+
+
 @command("confirm_down", since=4)
 class ConfirmDown(Command):
     """Lose the member's disconnected attempts at once, because a person knows that their host is off."""

@@ -38,6 +38,7 @@ TOO_SLOW: Final = "s"
     disk_full=7,
     flow_limit=7,
     token_expires=7,
+    old_code=8,
 )
 class ProblemKind(StrEnum):
     """The kinds of problems that send alerts. `model.problem_kinds` declares the rest about them."""
@@ -79,6 +80,7 @@ class ProblemKind(StrEnum):
     DISK_FULL = "disk_full"  # A member lives on the reserve of its log. Its reason has the time that is left.
     FLOW_LIMIT = "flow_limit"  # A job keeps as many unrepaired flows as it can, or has dropped some.
     TOKEN_EXPIRES = "token_expires"  # An access token expires within a week. The leader reports this.
+    OLD_CODE = "old_code"  # Another node has a newer version of a module of this member. The leader reports this.
 
 
 #: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.
@@ -86,7 +88,7 @@ OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING, Pro
 #: Problems whose subject is a job. Notices of them go to the channels in the job's `notify`. Notices of all other
 #: problems go to the channels of the cluster, and of the teams whose queue or workers have the problem.
 OF_JOBS: Final = frozenset(kind for kind in ProblemKind if KINDS[kind].subject == "job")
-#: Problems whose subject is a node. Each node reports its own problems, except NODE_LOST, REPEATS and DIVERGED.
+#: Problems whose subject is a node. Each node reports its own problems, unless the leader does.
 OF_NODES: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "node")
 #: Problems whose reason follows the disk while they are open.
 OF_DISKS: Final = (ProblemKind.DISK, ProblemKind.DISK_FULL)

@@ -130,6 +130,7 @@ _BY_RANK: Final = (
         gravity="failure",
     ),
     Kind("orphaned_calls", "queue", "has calls that no job takes", "calls without a job", check="calls_without_job"),
+    Kind("old_code", "node", "has old code", "its old code", check="old_code", recovered="has the newest code"),
     Kind("long", "job", "has a run that takes too long", "a long run", check="run_long"),
     Kind("late", "job", "has a run that does not start", "a late start", check="run_late"),
     Kind("waiting", "job", "waits for a node", check="run_waits"),

@@ -2,6 +2,7 @@
 
 A node without the class refuses the attempt, which does not count as a failure. Later runs of the job avoid this
 node. If all nodes lack the class, later runs try them anyway, because the class may have been installed meanwhile.
+The mark ends with the node's session, and when the node imports its modules again.
 
 Once a node has refused a run, it gets that same run again only in a new session.
 

@@ -89,7 +89,7 @@ def _advice(problem: ListedProblem, repair: SuggestedRepair | None) -> str:
     if problem.kind == ProblemKind.NODE_LOST and problem.known_repair is not None:
         # The suggested repair would be to run `peercron doctor`, which the reader has just done.
         return advised("see the log of the node", SEE_LOG)
-    if problem.kind in (ProblemKind.STATES_DIFFER, ProblemKind.TOKEN_EXPIRES, UNREADABLE_SECRETS):
+    if problem.kind in (ProblemKind.STATES_DIFFER, ProblemKind.TOKEN_EXPIRES, ProblemKind.OLD_CODE, UNREADABLE_SECRETS):
         return repair.note
     if problem.kind == ProblemKind.WORKERS_LOST:
         return (

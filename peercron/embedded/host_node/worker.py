@@ -28,6 +28,7 @@ from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.execution.supervisor import application_of
 from peercron.formats.api import routes
 from peercron.formats.api.caller_headers import OWN_HEADER
+from peercron.formats.api.code_header import CODE_HEADER, encode_code
 from peercron.formats.api.credentials import with_pin
 from peercron.system.background_tasks import start_task
 from peercron.system.config.worker_settings import WorkerSettings, load_worker
@@ -125,6 +126,10 @@ class HostWorker:
         self._imported: list[str] = []
         #: Its requests whose jobs were skipped, because the module has defined them for another group.
         self._waiting: list[dict[str, Any]] = []
+        #: The header with the versions of these modules.
+        self._code: dict[str, str] = {}
+        #: Its requests that have changed nothing, because other workers have newer code.
+        self._outdated: list[dict[str, Any]] = []
         #: The namespace of the jobs that name none, as the last response to an import has told.
         self._namespace = DEFAULT_NAMESPACE
 
@@ -157,14 +162,16 @@ class HostWorker:
             await worker.ready.wait()
             while True:
                 while application.modules.has_news():
-                    await self._import(worker.supervisor)
+                    await self._import(worker)
                 self._connections.announce(worker.settings.name, list(worker.settings.addresses), serves=True)
                 application.processes.confirm_import()
                 try:
-                    async with asyncio.timeout(TAKE_OVER_S if self._waiting else None):
+                    async with asyncio.timeout(TAKE_OVER_S if self._waiting or self._outdated else None):
                         await application.processes.changed()
                 except TimeoutError:
                     self._waiting = [body for body in self._waiting if not await self._take_over(body)]
+                    if self._outdated and await self._is_newest(self._outdated[0]):
+                        await self._import(worker)
         finally:
             copying.cancel()
             self._connections.stop_listening()
@@ -173,14 +180,24 @@ class HostWorker:
         """Repeat a request of the last import, and return whether the other group has given up its jobs."""
         with suppress(PeercronError):
             sent = body | {"is_repeated": True}
-            response = await asyncio.to_thread(self._connection().request, *routes.IMPORT_WORKER_JOBS, sent)
-            return not any("group" in each for each in response.json["skipped"])
+            request = partial(self._connection().request, headers=self._code)
+            response = await asyncio.to_thread(request, *routes.IMPORT_WORKER_JOBS, sent)
+            return "outdated" not in response.json and not any("group" in each for each in response.json["skipped"])
         return False
 
-    async def _import(self, executor: Executor) -> None:
-        self._targets, self._waiting = None, []
+    async def _is_newest(self, body: dict[str, Any]) -> bool:
+        """Repeat a request of the last import, and return whether the newer code has gone."""
+        with suppress(PeercronError):
+            request = partial(self._connection().request, headers=self._code)
+            return "outdated" not in (await asyncio.to_thread(request, *routes.IMPORT_WORKER_JOBS, body)).json
+        return False
+
+    async def _import(self, worker: Worker) -> None:
+        executor, self._targets, self._waiting, self._outdated = worker.supervisor, None, [], []
         targets: dict[str, str] = {}
-        modules = _with_checked_pools(await executor.scan(renew_class_processes=False))
+        scanned = await executor.scan(renew_class_processes=False)
+        modules = _with_checked_pools(scanned)
+        self._code = {CODE_HEADER: encode_code(worker.id, {each.module: each.digest for each in scanned})}
         self._imported = [each.module for each in modules]
         for index, found in enumerate(modules, 1):
             targets |= await self._define(found, executor, [key for each in modules[index:] for key in each.targets()])
@@ -236,7 +253,7 @@ class HostWorker:
         body |= {key: value for key, value in (("kept", kept), ("parameters", parameters)) if value}
         while True:
             try:
-                request = partial(self._connection().request, again=True)
+                request = partial(self._connection().request, headers=self._code, again=True)
                 response = await asyncio.to_thread(request, *routes.IMPORT_WORKER_JOBS, body)
             except (ConfigError, Refused):
                 raise
@@ -247,6 +264,10 @@ class HostWorker:
                 await asyncio.sleep(PAUSE_S)
                 continue
             answer, self._namespace = response.json, response.headers.get(OWN_HEADER.lower(), DEFAULT_NAMESPACE)
+            if reason := answer.get("outdated"):
+                log.warning("import_outdated", extra={"module_name": module, "reason": reason})
+                self._outdated.append(body)
+                return {}
             skipped, may_move = answer["skipped"], "moved" not in body
             if not (
                 moved := await _report_skipped(

@@ -146,6 +146,8 @@ class Describe(Message, kind="describe"):
     keys: list[str]
     #: Without this, an application of 0.7.0 leaves out the parameters of the functions.
     parameters: bool = False
+    #: Asks for `ImportedModule.sources`, which a node of 0.7.0 would not understand.
+    sources: bool = False
 
 
 @dataclass(frozen=True)

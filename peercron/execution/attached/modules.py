@@ -107,7 +107,7 @@ class DeclaredModules:
         answer: asyncio.Future[list[ImportedModule] | None] = asyncio.get_running_loop().create_future()
         self._answers[process] = answer
         keys = [key for key in JOB_KEYS if key not in UNASKED_KEYS]
-        process.send(messages.Describe(modules=list(modules), keys=keys, parameters=True))
+        process.send(messages.Describe(modules=list(modules), keys=keys, parameters=True, sources=True))
         try:
             with suppress(TimeoutError):  # the caller then asks the process that is the newest by now
                 return await asyncio.wait_for(answer, IMPORT_S_MAX)

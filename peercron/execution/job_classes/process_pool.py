@@ -226,7 +226,7 @@ class ClassProcessPool:
         """
         key = f"import-{next(self._numbers)}"
         path = folder_with_room(self._folder.resolve(), IMPORT_BYTES_MAX) / f"{key}.json"
-        work = json.dumps({"scan": list(modules), "into": str(path)})
+        work = json.dumps({"scan": list(modules), "into": str(path), "sources": True})
         ended = self._scans[key] = asyncio.get_running_loop().create_future()
         try:
             launch = _class_process_launch(interpreter, key, work, timeout_s=IMPORT_S_MAX)

@@ -1,7 +1,7 @@
 """Applies the jobs that the Python modules of --import define: when a node starts, and on request.
 
-If nodes have different versions of a module, the version that was imported last wins. A node does not repeat an import
-on its own, so the jobs never flip back and forth between the versions.
+If nodes have different versions of a module, the newest one defines the jobs; see `core.queries.nodes.code_versions`.
+The import of an older version changes nothing, until no node has a newer one any more.
 
 Jobs that are no longer in a module are deleted. If the module cannot be imported, its jobs are kept. A job that is
 refused keeps its earlier version, and the other jobs of its module are applied. A job that has moved to another
@@ -17,12 +17,15 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, NamedTuple, Protocol
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import ApplyJobs
+from peercron.core.commands.members import ReportCode
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.names import IMPORT_OWNER
+from peercron.core.queries.nodes.code_versions import code_report, newer_nodes
 from peercron.errors import ConfigError, ProposalError, Refused
 from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.formats.jobspec.concurrency_notes import concurrency_warnings
@@ -39,6 +42,7 @@ from peercron.node.python_jobs.module_import_problems import ImportProblems
 from peercron.node.python_jobs.pools_from_modules import changed_pools, pool_warnings, without_contradictions
 from peercron.system.service_steps import advised, change_setting
 from peercron.system.telemetry.recent_warnings import PROBLEMS
+from peercron.views.problems.old_code import outdated_text
 
 log = logging.getLogger(__name__)
 
@@ -49,7 +53,9 @@ PAUSE_S: Final = 1.0
 _TEMPORARY: Final = frozenset({"unsupported", "unknown_outcome"})
 #: Names of the log events that report a failed import. Each import first removes these events from PROBLEMS, the recent
 #: warnings. It logs them again if the problem persists.
-_WARNINGS: Final = frozenset({"import_failed", "import_refused", "import_skipped", "import_waits", "import_warning"})
+_WARNINGS: Final = frozenset(
+    {"import_failed", "import_outdated", "import_refused", "import_skipped", "import_waits", "import_warning"}
+)
 
 
 class ReplicatedState(Protocol):
@@ -69,6 +75,8 @@ class ModuleResult(NamedTuple):
     jobs: int
     #: Why the module or its jobs were refused. Empty: the import succeeded.
     problem: str
+    #: True: the problem is that other nodes have a newer version.
+    is_outdated: bool = False
 
 
 class Rivals(NamedTuple):
@@ -141,11 +149,26 @@ class JobImports:
     """Imports the modules of a node, and applies their jobs."""
 
     def __init__(
-        self, cluster: ReplicatedState, executor: Executor, problems: ImportProblems, *, is_application: bool = False
+        self,
+        cluster: ReplicatedState,
+        executor: Executor,
+        problems: ImportProblems,
+        *,
+        node_id: str = "",
+        is_application: bool = False,
     ) -> None:
         self._cluster, self._executor, self._problems = cluster, executor, problems
-        self._is_application = is_application
+        self._node_id, self._is_application = node_id, is_application
         self._imported: list[str] = []
+        #: The modules of the last import, and their digests by the owners of their jobs.
+        self._found: list[ImportedModule] = []
+        self._digests: dict[str, str] = {}
+        #: Pairs of (owner, the same or another owner): newer code of the second has kept jobs of the first unchanged.
+        self._held_back: set[tuple[str, str]] = set()
+        #: Owner -> the revisions of its jobs after an import at a level that has no versions.
+        self._unreported: dict[str, dict[str, int]] = {}
+        #: Those of these owners whose jobs another node has changed since. Their versions do not count as deployed.
+        self._replaced: list[str] = []
 
     async def run(self, *, renew_class_processes: bool = False) -> list[ModuleResult]:
         """Import all modules, and apply the jobs of those that can be imported. Problems are logged.
@@ -155,25 +178,82 @@ class JobImports:
                 the modules, and later attempts would run that version.
         """
         found = without_contradictions(await self._executor.scan(renew_class_processes=renew_class_processes))
-        self._imported = [each.module for each in found]
+        self._found, self._imported = found, [each.module for each in found]
+        self._digests = await asyncio.to_thread(lambda: {f"{IMPORT_OWNER}{each.module}": each.digest for each in found})
+        self._unreported, self._replaced = {}, []
+        return await self._apply_all()
+
+    def is_due(self) -> bool:
+        """Return whether `follow` has work: the level has risen, or the newer code that other nodes had is gone."""
+        state = self._cluster.state
+        if self._unreported:
+            return state.level in rules.CODE_VERSIONS
+        if not self._digests:  # this node may have had modules before its start
+            return self._node_id in state.node_code and not self._is_application
+        is_free = any(not newer_nodes(state, self._node_id, *each) for each in self._held_back)
+        return is_free or self._news(state) is not None
+
+    async def follow(self) -> None:
+        """Do the work that `is_due` has found, with the modules of the last import. Raises ProposalError."""
+        await self._cluster.read_barrier(PROPOSAL_S)
+        if not self.is_due():
+            return
+        if not self._unreported:
+            await self._apply_all()
+            return
+        self._replaced = [owner for owner, known in self._unreported.items() if self._revisions(owner) != known]
+        if command := self._news(self._cluster.state):
+            await self._cluster.propose(command, PROPOSAL_S)
+        self._unreported = {}
+
+    def _revisions(self, owner: str) -> dict[str, int]:
+        return {job.key: job.revision for job in self._cluster.state.jobs.values() if job.definition.owner == owner}
+
+    def _news(self, state: ClusterState) -> ReportCode | None:
+        return code_report(state, self._node_id, self._digests, self._replaced)
+
+    def _report(self, state: ClusterState) -> ReportCode | None:
+        if state.level in rules.CODE_VERSIONS and self._node_id in state.lacking:
+            unchanged = ReportCode(self._node_id, state.node_code.get(self._node_id, ()), ())
+            return self._news(state) or unchanged
+        return self._news(state)
+
+    def _newer_nodes(self, module: str, other: str = "") -> list[str]:
+        """Return the nodes whose newer code of `other`, or else of `module`, forbids a change by `module`."""
+        owners = f"{IMPORT_OWNER}{module}", f"{IMPORT_OWNER}{other or module}"
+        if names := newer_nodes(self._cluster.state, self._node_id, *owners):
+            self._held_back.add(owners)
+        return names
+
+    async def _apply_all(self) -> list[ModuleResult]:
+        found, self._held_back = self._found, set()
         PROBLEMS.forget(_WARNINGS)
+        if self._node_id:
+            with suppress(ProposalError):  # the node is no member any more
+                await self._propose("", self._report)
+        is_reported = self._cluster.state.level in rules.CODE_VERSIONS and self._news(self._cluster.state) is None
         for each in found:  # this comes first, because the import of the earlier module would delete a moved job
             with suppress(ProposalError):  # `_apply` reports it
                 await self._take_moved_jobs(each)
         results = [await self._apply(each) for each in found]
         _log_warnings(found, lambda key: key in self._cluster.state.job_uids)
-        self._problems.set({each.module: each.problem for each in results if each.problem})
+        self._problems.set({each.module: each.problem for each in results if each.problem and not each.is_outdated})
+        self._unreported = {} if is_reported else {owner: self._revisions(owner) for owner in self._digests}
         return results
 
     async def _rivals(self, found: ImportedModule) -> Rivals:
         modules = {key: module_of(self._cluster.state, key) for key in found.targets()}
         owners = {key: module for key, module in modules.items() if module not in ("", found.module)}
-        return await compare_modules(
-            self._executor, found.module, owners, is_one_program=self._is_application, imported=self._imported
+        newer = {module for module in set(owners.values()) if self._newer_nodes(found.module, module)}
+        older = {key: module for key, module in owners.items() if module not in newer}
+        rivals = await compare_modules(
+            self._executor, found.module, older, is_one_program=self._is_application, imported=self._imported
         )
+        rivals.outdated.extend(owners.keys() - older.keys())
+        return rivals
 
     async def _take_moved_jobs(self, found: ImportedModule) -> None:
-        while found.targets():
+        while found.targets() and not self._newer_nodes(found.module):
             try:
                 await self._cluster.read_barrier(PROPOSAL_S)
                 if moved := (await self._rivals(found)).moved:
@@ -193,6 +273,10 @@ class JobImports:
             more = {"traceback": found.traceback} if found.traceback else {}
             log.error("import_failed", extra={"module_name": found.module, "reason": found.problem} | more)
             return ModuleResult(found.module, 0, found.problem)
+        if names := self._newer_nodes(found.module):
+            reason = outdated_text(names)
+            log.warning("import_outdated", extra={"module_name": found.module, "reason": reason})
+            return ModuleResult(found.module, len(found.document["jobs"]), reason, is_outdated=True)
         try:
             jobs = await asyncio.to_thread(read_module, found.document, dict(self._owned_targets(found.module)))
             await self._apply_jobs(jobs)
@@ -227,6 +311,8 @@ class JobImports:
         siblings = {f"{IMPORT_OWNER}{module}" for module in self._imported}
 
         def wanted(state: ClusterState) -> ApplyJobs | None:
+            if self._newer_nodes(jobs.document.owner.removeprefix(IMPORT_OWNER)):  # another node was faster
+                return None
             limits = jobs.defaults_per_node
             return import_command(state, jobs.document, jobs.kept, siblings.__contains__, jobs.parameters, limits)
 
@@ -236,16 +322,16 @@ class JobImports:
             return command and without_refused(state, command, refusals)
 
         try:
-            await self._propose(jobs.document, wanted)
+            await self._propose(jobs.document.owner, wanted)
         except Refused:
             accepted(self._cluster.state)
             if not refusals:  # no single job is the reason
                 raise
-            await self._propose(jobs.document, accepted)
+            await self._propose(jobs.document.owner, accepted)
             jobs.refusals += [f"{key.removeprefix('default/')}: {reason}" for key, reason in refusals.items()]
             jobs.kept.update(refusals)
 
-    async def _propose(self, document: JobsDocument, command_for: Callable[[ClusterState], ApplyJobs | None]) -> None:
+    async def _propose(self, owner: str, command_for: Callable[[ClusterState], Command | None]) -> None:
         logged = ""
         while True:
             try:
@@ -253,13 +339,14 @@ class JobImports:
                 command = command_for(self._cluster.state)
                 if command is not None:
                     done = await self._cluster.propose(command, PROPOSAL_S)
-                    log.info("jobs_imported", extra={"owner": document.owner, "changed": done.value})
+                    if isinstance(command, ApplyJobs):
+                        log.info("jobs_imported", extra={"owner": owner, "changed": done.value})
             except ProposalError as error:
                 if not error.retryable and error.code not in _TEMPORARY:
                     raise
                 if error.code == "unsupported" and str(error) != logged:  # not all members are upgraded yet
                     logged = str(error)
-                    log.warning("import_waits", extra={"owner": document.owner, "reason": logged})
+                    log.warning("import_waits", extra={"owner": owner, "reason": logged})
                 await asyncio.sleep(PAUSE_S)
             else:
                 return

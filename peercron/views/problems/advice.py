@@ -142,6 +142,8 @@ def _repair_without_job(problem: ListedProblem) -> SuggestedRepair:
     if problem.kind == ProblemKind.TOKEN_EXPIRES:
         name = problem.subject.rpartition("/")[2]
         return Look(note=f"create a new token, and then revoke {name}")
+    if problem.kind == ProblemKind.OLD_CODE:
+        return Look(note=f"install the new code on {problem.subject}; then reload the node, or restart its application")
     if problem.kind == ProblemKind.DISK_FULL:
         return Look(note="make space on this disk")
     if problem.kind == ProblemKind.WORKERS_LOST:

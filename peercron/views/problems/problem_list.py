@@ -25,6 +25,7 @@ from peercron.core.struct_rows import as_struct
 from peercron.units import counted, span
 from peercron.views.jobs.job_nodes import lacks_node
 from peercron.views.name_lists import first_names
+from peercron.views.problems.old_code import members_with_old_code
 from peercron.views.problems.open_slots import recent_slots
 from peercron.views.problems.paused_slots import paused_slots
 from peercron.views.problems.problem import (
@@ -128,6 +129,7 @@ def list_problems(state: ClusterState, past: Past, now_ms: int, ahead_ms: int = 
     yield from list(_lost_members(state))
     yield from (_disconnected(state, node_id) for node_id in tuple(state.live_attempts))
     yield from repeating_nodes(state, now_ms - ahead_ms)
+    yield from members_with_old_code(state, now_ms - ahead_ms)
     yield from _absences(past.incidents)
 
 
@@ -214,7 +216,7 @@ def _is_found_otherwise(alert: OpenAlert, known: Open) -> bool:
     """Return whether the history or another table of the state gives this problem, and knows more about it."""
     if alert.kind in (ProblemKind.FAILED, ProblemKind.MISSED):
         return (alert.kind, alert.subject) in known
-    return alert.kind in (ProblemKind.NODE_LOST, ProblemKind.REPEATS, *OF_QUEUES)
+    return alert.kind in (ProblemKind.NODE_LOST, ProblemKind.REPEATS, ProblemKind.OLD_CODE, *OF_QUEUES)
 
 
 def problem_of_alert(state: ClusterState, alert: OpenAlert, known: Open) -> ListedProblem:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession, ReportCode, SetProcesses
 from peercron.core.commands.runs import CancelRun, PlaceRun, RunJob
 from peercron.core.limits import ATTEMPTS_MAX, LACKING_KEPT
 from peercron.core.model.members import Configuration, Seat
@@ -88,6 +88,22 @@ def test_the_next_run_tries_all_nodes_again_if_none_is_known_to_have_the_class()
     run_id = run_again(state)
     done(state, finished(state.runs[run_id]))  # the class was installed meanwhile
     assert run_row(state, run_id).state is RunState.SUCCEEDED
+
+
+@pytest.mark.parametrize("command", [ReportCode("id-a", (), ()), SetProcesses("id-a", 1, 1)])
+def test_a_node_that_has_imported_its_modules_again_lacks_no_class(command: Any) -> None:
+    state, run_id = run_of_class("a")
+    refuse(state, run_id)
+    done(state, command)
+    assert state.lacking == {}
+
+
+def test_at_level_7_only_a_new_session_lacks_no_class() -> None:
+    state, run_id = run_of_class("a")
+    refuse(state, run_id)
+    state.level = 7
+    done(state, SetProcesses("id-a", 1, 1))
+    assert state.lacking == {"id-a": ("acme.jobs:Report",)}
 
 
 def test_a_restarted_node_is_tried_again() -> None:

@@ -7,6 +7,7 @@ from peercron.core.apply.alerts.problems import forget_node, note_node
 from peercron.core.apply.coordination.locks import drop_waiters_of_member
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.feature_level import raise_level
+from peercron.core.apply.members.code_versions import forget_missing_classes
 from peercron.core.apply.members.health_results import drop_passing_results_of_member, drop_results_of_session
 from peercron.core.apply.members.raft_configuration import forget_if_removed
 from peercron.core.apply.modes.contend import remove_candidate_everywhere
@@ -158,6 +159,8 @@ def set_processes(state: ClusterState, command: SetProcesses) -> Verdict:
         return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, member.info.name)
     if not 0 <= command.processes <= ATTACHED_PROCESSES_MAX:
         return refuse(state.index, Refusal.INVALID, "attached_processes_range", ATTACHED_PROCESSES_MAX)
+    if state.level in rules.CODE_VERSIONS:  # a worker also sends this after a reload
+        forget_missing_classes(state, command.member)
     if isinstance(member, Worker):
         worker_rows.store(state, replace(member, processes=command.processes))
     elif member.processes != command.processes:

@@ -70,5 +70,5 @@ def forget_if_gone(state: ClusterState, worker_id: str) -> None:
         remove_from_index(state.worker_index, worker)
         match_again(state.worker_index, worker, exists=False)
     drop_results_about(state, worker_id)
-    for table in (state.drained, state.wellness, state.lacking):
+    for table in (state.drained, state.wellness, state.lacking, state.node_code):
         table.pop(worker_id, None)

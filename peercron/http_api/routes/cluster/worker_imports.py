@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from aiohttp import web
 
@@ -12,18 +12,21 @@ from peercron.access.rights import beyond_application, is_pool_of_application
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.names import short_name
+from peercron.core.queries.nodes.code_versions import code_report, newer_nodes
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.execution.attached.part_limits import default_per_node
 from peercron.formats.api import workers as api
+from peercron.formats.api.code_header import CODE_HEADER, decode_code
 from peercron.formats.jobspec.declared_pools import contradictions, split_pool
 from peercron.formats.jobspec.parse import JobsDocument, read_document
 from peercron.http_api.auth.caller_limits import CALLER_LIMITS, CallerLimits
 from peercron.http_api.endpoints import serves
-from peercron.http_api.interfaces import CLOCK
+from peercron.http_api.interfaces import CLOCK, node_of
 from peercron.http_api.parsing.request_parameters import fresh_state, own_key
 from peercron.http_api.parsing.short_names import own_job, own_spec
 from peercron.http_api.writes.commit import commit
 from peercron.node.python_jobs.jobs_from_modules import (
+    PROPOSAL_S,
     handover_command,
     import_command,
     module_of,
@@ -31,6 +34,7 @@ from peercron.node.python_jobs.jobs_from_modules import (
     warnings_after_import,
 )
 from peercron.system.cooperative_iteration import filter_cooperatively
+from peercron.views.problems.old_code import outdated_text
 
 
 @serves(api.IMPORT)
@@ -41,6 +45,7 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     are deleted, except those in `kept`. Jobs of other owners are never changed, except those in `moved`.
     The module's jobs also move from a group that has no worker online, and no token with this namespace.
     A job may declare a pool that is named after the namespace.
+    Nothing changes if the header Peercron-Code names a worker whose code is older than that of another one.
     """
     sender: CallerLimits | None = request.get(CALLER_LIMITS)
     if sender is None or not sender.group:
@@ -62,13 +67,21 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
         problems = [Problem("pool", f"{foreign[0]} is outside the token's namespace; {advice}")]
     if problems:
         raise ConfigError(problems)
+    worker_id, has_news = await _report_code(request, state, sender.group, group)
+    state = await fresh_state(request) if has_news else state
+    if names := newer_nodes(state, worker_id, owner):
+        return {"changed": 0, "skipped": [], "outdated": outdated_text(names)}
     others, now_ms = await _in_other_groups(state, owner), max(state.now_ms, request.app[CLOCK].wall_ms())
     obstacles = {each: _obstacle(state, sender.namespace, each, now_ms) for each in set(others.values())}
     left = [key for key, other in others.items() if not obstacles[other]]
     if body.is_repeated and not left:
         return {"changed": 0, "skipped": _skipped(state, document, group, others, obstacles)}
+    modules = {spec.key: module for spec in document.specs if (module := module_of(state, spec.key, group))}
+    for module in set(modules.values()) - {body.module}:
+        if names := newer_nodes(state, worker_id, owner, f"import:{module}@{group}"):
+            return {"changed": 0, "skipped": [], "outdated": outdated_text(names)}
     asked = set(body.moved)
-    moved = [spec.key for spec in document.specs if spec.key in asked and module_of(state, spec.key, group)]
+    moved = [key for key in modules if key in asked]
     if moved or left:
         await commit(request, handover_command(state, [*moved, *left], owner, sender.group))
         state = await fresh_state(request)
@@ -84,6 +97,17 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     if (warnings := warnings_after_import(await fresh_state(request), document, skipped)) or document.resources:
         answer["warnings"] = warnings
     return answer
+
+
+async def _report_code(request: web.Request, state: ClusterState, group: str, full_group: str) -> tuple[str, bool]:
+    """Store the versions of the worker's modules. Returns its id or "", and whether the state has changed."""
+    worker_id, digests = decode_code(request.headers.get(CODE_HEADER, ""))
+    if (worker := state.workers.get(worker_id)) is None or worker.group != group:
+        return "", False
+    command = code_report(state, worker_id, {f"import:{name}@{full_group}": each for name, each in digests.items()})
+    if command is not None:
+        await node_of(request).propose(command, PROPOSAL_S)
+    return worker_id, command is not None
 
 
 async def _in_other_groups(state: ClusterState, owner: str) -> dict[str, str]:
