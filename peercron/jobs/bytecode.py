@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dis
 import functools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from itertools import pairwise
 from types import CodeType, FunctionType
 from typing import Any, Final
@@ -34,23 +34,6 @@ def _attributes_read(function: CodeType, variable: str) -> frozenset[str]:
         for step, following in steps(code)
         if following.opname in READS_ATTRIBUTE and loaded_variables(code, step)[-1:] == (variable,)
     )
-
-
-def names_in(functions: Iterable[object]) -> set[str]:
-    """Return the names and texts in the code of these functions, and of those that they name in their own modules."""
-    names: set[str] = set()
-    left, seen = list(functions), set()
-    while left:
-        function = left.pop()
-        if not isinstance(function, FunctionType) or function in seen:
-            continue
-        seen.add(function)
-        left.append(getattr(function, "__wrapped__", None))
-        for code in with_inner(function.__code__):
-            names.update(code.co_names, [each for each in code.co_consts if isinstance(each, str)])
-            named = [each for each in map(function.__globals__.get, code.co_names) if type(each) is FunctionType]
-            left += [each for each in named if each.__module__ == function.__module__]
-    return names
 
 
 def loaded_variables(code: CodeType, step: dis.Instruction) -> tuple[str, ...]:

@@ -31,8 +31,7 @@ from peercron.core.commands.jobs import (
 )
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
-from peercron.core.commands.members import ReportCode
-from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
+from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, ReportCode, Uninvite
 from peercron.core.commands.message_queues import (
     AckItems,
     CancelItem,

@@ -5,13 +5,10 @@ from __future__ import annotations
 from contextlib import ExitStack
 from pathlib import Path
 
-import pytest
-
 from tests.e2e.applications import ROOT, until
 from tests.e2e.processes import Node, cluster_in, wait_for
 from tests.e2e.test_jobs_in_applications import Shop
 from tests.e2e.worker_processes import fleet_in
-from tests.reserved_ports import free_ports
 
 OLD = """
 @peercron.every("1h")
@@ -23,7 +20,7 @@ NEW = OLD.replace("1h", "2h") + '\n@peercron.every("3h")\ndef invoice(): ...\n'
 
 
 def schedules(jobs: dict | None) -> dict[str, str]:
-    return {job["name"]: job["in_words"] for job in (jobs or {"jobs": []})["jobs"]}
+    return {job["name"]: job["every"] for job in (jobs or {"jobs": []})["jobs"]}
 
 
 def install(node: Node, code: str) -> None:
@@ -48,7 +45,7 @@ def test_a_node_with_old_code_undoes_nothing_and_is_a_problem(tmp_path: Path) ->
             install(node, NEW)
             cluster.request("POST", "/v1/modules:reload", {"node": node.name})
         new = schedules(first.get("/v1/jobs"))
-        assert (old, new) == ({"report": "every hour"}, {"report": "every 2 hours", "invoice": "every 3 hours"})
+        assert (old, new) == ({"report": "1h"}, {"report": "2h", "invoice": "3h"})
 
         late.spawn()
         wait_for(lambda: "import_outdated" in late.log_text() or schedules(first.get("/v1/jobs")) != new, "its import")
@@ -83,6 +80,6 @@ def test_an_application_with_old_code_undoes_nothing_until_the_new_code_is_gone(
         until(lambda: has_jobs("report", "invoice"), "the new jobs")
         late, _ = start("c", OLD)
         until(lambda: "import_outdated" in late.log or has_jobs("report"), "its import")
-        assert schedules(fleet.request("GET", "/v1/jobs")) == {"report": "every 2 hours", "invoice": "every 3 hours"}
+        assert schedules(fleet.request("GET", "/v1/jobs")) == {"report": "2h", "invoice": "3h"}
         new.terminate()
         until(lambda: has_jobs("report"), "the rollback")

@@ -518,8 +518,6 @@ async def test_a_timeout_cancels_a_coroutine_that_has_set_its_own_event(host):
     assert (await host.result(key, 5)).outcome is AttemptState.TIMED_OUT
 
 
-
-
 async def test_a_result_over_its_limit_and_an_output_that_cannot_be_written_are_named(host):
     await host.attach()
     dropped = await host.result(host.call("returns_too_much", results="{}"))

@@ -212,6 +212,8 @@ async def test_modules_are_imported_one_after_another() -> None:
     node: Any = SimpleNamespace(
         settings=SimpleNamespace(imports=("shop",)),
         supervisor=importer,
+        member_id="id-a",
+        machine=SimpleNamespace(state=ClusterState()),
         import_problems=SimpleNamespace(set=lambda _: None),
     )
     api = NodeApi(node)

@@ -21,7 +21,6 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.names import ONE_RUN
-from peercron.core.run_notes import noted
 from peercron.execution import lease, reasons
 from peercron.execution.attached import messages, records
 from peercron.execution.attached.messages import Ended, Message
@@ -455,8 +454,6 @@ class AttachedAttempts:
         if isinstance(message, Ended):
             attempt.ended = message
             attempt.changed.set()
-
-
 
 
 def _send_cancel(attempt: _Attempt) -> None:

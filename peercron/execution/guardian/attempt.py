@@ -139,10 +139,8 @@ def result_of(attempt: Attempt, report: dict[str, Any]) -> Ended:
         reason = "; ".join(filter(None, (reason, f"output lost: {report['output_lost']}")))
     if outcome != SUCCEEDED:  # otherwise the container has exited, and its removal is tried again
         reason = reasons.with_warning(reason, report.get("container_stays", ""))
-    if notes := report.get("notes"):
-        reason = reasons.with_note(reason, "; ".join(notes))
     result = _result(attempt.key, attempt.started_ms, outcome, reason)
-    if notes or report.get("is_exit_cut"):
+    if report.get("is_exit_cut"):
         result["is_exit_cut"] = True
     if report.get("is_tracked"):
         result["is_tracked"] = True

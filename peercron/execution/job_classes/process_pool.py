@@ -259,7 +259,7 @@ class ClassProcessPool:
             self._on_class_process_died(message)
         elif message["is"] == "ended":
             self.reused.on_exit(key)
-            if message.get("is_exit_cut"):  # its runs have ended long ago, so none of them can get the note
+            if message.get("is_exit_cut"):  # its runs have ended long ago, so none of them can fail
                 log.warning("worker_exit_cut", extra={"reason": message["reason"], "output": message["output_tail"]})
         return True
 

@@ -29,8 +29,6 @@ from peercron.system.serialization.exception_json import exception_json
 
 #: When a Python job has ended, its process has `kill_grace` and then this long to exit.
 EXIT_HANDLERS_S_MAX: Final = 5.0
-#: Further notes of a class process are dropped.
-NOTES_MAX: Final = 4
 EXIT_TOO_SLOW: Final = (
     "its process was killed {:g} s after the job had ended, so exit handlers are undone; raise kill_grace"
 )
@@ -89,7 +87,6 @@ class AttemptEnd:
         self.done: dict[str, Any] | None = None
         #: None: the class process has not said that its job has ended.
         self.job: JobEnd | None = None
-        self.notes: list[str] = []
         #: True: the class process has given the failure to an error tracker.
         self.is_tracked = False
 
@@ -102,8 +99,6 @@ class AttemptEnd:
             self.done = message
         elif type(code := message.get("ended")) is int:
             self.job = self.job or JobEnd(code & 0xFF, now())
-        elif "note" in message:
-            self.notes = list(dict.fromkeys([*self.notes, _as_reason(message["note"], mask)]))[:NOTES_MAX]
         elif "tracked" in message:
             self.is_tracked = True
         elif "result" in message:
@@ -212,8 +207,7 @@ class ServedAttempt:
         return {
             "result": result,
             **({"raised": end.raised} if end.raised else {}),
-            **({"notes": end.notes} if end.notes else {}),
-            **({"is_exit_cut": True} if is_exit_cut else {}),
+            **({"is_exit_cut": True} if is_exit_cut or (end.job and end.failure) else {}),
             **({"is_tracked": True} if end.is_tracked else {}),
             **({"has_filled_disk": True} if self.has_filled_disk(command) else {}),
             "result_dropped": _as_reason(dropped, self.mask),

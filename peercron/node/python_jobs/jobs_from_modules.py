@@ -228,7 +228,7 @@ class JobImports:
     async def _apply_all(self) -> list[ModuleResult]:
         found, self._held_back = self._found, set()
         PROBLEMS.forget(_WARNINGS)
-        if self._node_id:
+        if self._node_id and any(self._digests.values()):  # failures alone are logged without a leader
             with suppress(ProposalError):  # the node is no member any more
                 await self._propose("", self._report)
         is_reported = self._cluster.state.level in rules.CODE_VERSIONS and self._news(self._cluster.state) is None

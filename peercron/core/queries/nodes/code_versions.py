@@ -7,7 +7,7 @@ one any more. A node that merely starts does neither.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from itertools import islice
 
 from peercron.core import rules
