@@ -44,7 +44,7 @@ def test_killing_the_leader_under_load_loses_no_acknowledged_write(tmp_path: Pat
     with cluster_in(tmp_path, flags=PATIENT) as cluster:
         leader = cluster.leader()
         hooked = {"name": "hooked", "webhook": True, "shell": "wc -c", "nodes": [cluster.others(leader)[0].name]}
-        cluster.add_job(hooked)
+        cluster.add_job(hooked | {"params": {"ref": ""}})
         with Writers(cluster.nodes) as writers:
             wait_for(lambda: len(writers.acknowledged) > 200, "writes")
             payload = {"text": "x" * 1_000_000}

@@ -78,10 +78,24 @@ def test_each_kind_of_task_runs_and_no_job_gets_the_token_or_the_key(tmp_path, m
 def test_a_payload_and_a_result_reach_their_runs(tmp_path):
     with fleet_in(tmp_path) as fleet:
         fleet.spawn("web-1")
-        fleet.add_job("first", shell='echo "{\\"size\\": $(wc -c)}" > "$PEERCRON_RESULT"', webhook=True)
+        fleet.add_job(
+            "first", shell='echo "{\\"size\\": $(wc -c)}" > "$PEERCRON_RESULT"', webhook=True, params={"ref": ""}
+        )
         fleet.add_job("second", shell='cp "$PEERCRON_RESULTS" results', cwd=str(tmp_path), after=["first"])
         fleet.request("POST", "/v1/hooks/first", {"a": "x" * 500_000})
         wait_for(lambda: (path := tmp_path / "results").exists() and "5000" in path.read_text(), "the result")
+
+
+def test_a_worker_starts_no_run_without_its_item_and_fails_one_whose_result_is_too_long(tmp_path):
+    with fleet_in(tmp_path) as fleet:
+        fleet.spawn("web-1")
+        fleet.request("POST", "/v1/queues/default/long/items", {"payload": "x" * 110_000})
+        fleet.add_job("takes", shell="touch ran", cwd=str(tmp_path), queue="long")
+        fleet.add_job("first", shell='printf "a=%20000s" b > "$PEERCRON_RESULT"')
+        fleet.add_job("second", shell="touch ran", cwd=str(tmp_path), after=["first"])
+        assert fleet.ended(fleet.start_run("first"))["reason_code"] == "result_too_much"
+        wait_for(lambda: "cannot start: payload" in str(fleet.request("GET", "/v1/runs?job=takes")), "the failure")
+        assert not (tmp_path / "ran").exists()
 
 
 def test_a_class_continues_from_its_checkpoint_on_another_worker(tmp_path):

@@ -224,7 +224,7 @@ async def change_jobs(walk: Walk, size: Size) -> None:
     past = {"from": "2027-01-11T08:00:00Z", "to": "2027-01-15T07:00:00Z"}
     backfill_id = (await walk.ask("POST /v1/jobs/new:backfill", past))["id"]
     await walk.each(f"GET /v1/backfills\nGET /v1/backfills/{backfill_id}\nPOST /v1/backfills/{backfill_id}:cancel")
-    started = await walk.ask("POST /v1/hooks/hooked", {"data": "x" * 100_000})
+    started = await walk.ask("POST /v1/hooks/hooked", {"data": ["x" * 100_000]})
     await walk.each(f"""
         GET /v1/runs/{started.get("id")}/payload
         POST /v1/events/something

@@ -250,9 +250,12 @@ LIMITS: dict[str, int | str] = {
     "jobs with health checks": limits.CHECKED_JOBS_MAX,
     "jobs that name the same job in `after`": limits.FOLLOWERS_MAX,
     "size of a step's result; a larger one is dropped": _bytes(limits.RESULT_BYTES_MAX),
-    "size of all results of a flow; further ones are dropped": _bytes(limits.RESULTS_PER_FLOW_BYTES_MAX),
+    "size of all results of a flow": _bytes(limits.RESULTS_PER_FLOW_BYTES_MAX),
     "keys of the shared state": limits.KEYS_MAX,
     "size of a key of the shared state": _bytes(limits.KEY_BYTES_MAX),
+    "size of a queue item for a command or a Python job": (
+        f"{_bytes(limits.ITEM_VARIABLE_BYTES_MAX)}; {_bytes(limits.ITEM_VARIABLE_BYTES_MAX // 4 * 3)} if binary"
+    ),
     "size of a value of the shared state, or of a queue item": _bytes(
         max(limits.VALUE_BYTES_MAX, limits.ITEM_BYTES_MAX)
     ),

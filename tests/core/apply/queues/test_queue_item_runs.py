@@ -284,6 +284,7 @@ def test_a_command_gets_its_item_in_variables_and_an_http_call_in_its_body() -> 
 
 def test_a_binary_payload_is_encoded_and_a_very_long_one_is_in_no_variable() -> None:
     state = cluster("a")
+    state.level = 7  # from level 8 on, the long one is refused
     worker(state)
     planner = Planner(state)
     for payload, binary, name in ((b"\x00\xff", True, "PEERCRON_ITEM_BASE64"), (b"1" * 200_000, False, "")):
