@@ -32,14 +32,16 @@ def write_event(event: str) -> None:
 
 
 def start_process_that_ignores_term() -> None:
+    import atexit
     import signal
 
-    if os.fork() == 0:
+    if (child := os.fork()) == 0:
         os.setsid()
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         while True:
             time.sleep(0.01)
             write_event("beat")
+    atexit.register(os.kill, child, signal.SIGKILL)  # a daemon would outlive an attempt that ends by itself
 
 
 def take_lock(name: str) -> None:

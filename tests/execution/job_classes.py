@@ -109,12 +109,13 @@ class Multiplies(Job):
 
 
 class LeavesThings(Job):
-    """Ends, and leaves a daemon thread and a child process running."""
+    """Fails, and leaves a daemon thread and a child process running."""
 
     async def run(self, ctx: Any) -> None:
         threading.Thread(target=threading.Event().wait, daemon=True).start()
         child = await asyncio.create_subprocess_exec("sleep", "3600")
         (Path(ctx.params["folder"]) / "left").write_text(f"{child.pid}\n")
+        raise ValueError("too early")
 
 
 class Deadline(Job):

@@ -249,9 +249,9 @@ def _command(pid: int) -> bytes:
         return b""
 
 
-async def test_processes_that_a_class_leaves_running_are_ended(node: JobClassHarness) -> None:
+async def test_processes_that_a_failed_class_leaves_running_are_ended(node: JobClassHarness) -> None:
     result = await node.run_class("LeavesThings", kill_grace_ms=100)
-    assert result.outcome is AttemptState.SUCCEEDED
+    assert result.reason == "ValueError: too early"
     pid = int((node.folder / "left").read_text())
     assert find_process(pid) is None or is_dead(find_process(pid))
 

@@ -19,7 +19,7 @@ from peercron.execution.guardian.protocol import Launch, encode
 from peercron.execution.job_users.protocol import Descriptors, Report
 from peercron.execution.lease import now
 from peercron.execution.shepherd.attempt_files import write_authorities
-from peercron.execution.shepherd.command_end import CommandEnd, kills_background
+from peercron.execution.shepherd.command_end import CommandEnd
 from peercron.execution.shepherd.command_start import ChildPipes, as_child, execute, exit_failure, explain_exit
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.resource_usage import Usage
@@ -168,7 +168,7 @@ class Keeper:
         """End or release the processes that have outlived the command's end."""
         if self._memory.has_killed():
             self._end(instant)
-        elif kills_background(self._launch):
+        elif self._command_end.kills_rest(self._launch):
             self._end(instant + self._launch["grace_s"])
         elif not (self._is_ending or self._command_end.is_childless):
             self._report["is_released"], self._count_at = True, math.inf

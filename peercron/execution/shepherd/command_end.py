@@ -30,15 +30,6 @@ DYING_S: Final = 1.0
 _KILLS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL)
 
 
-def kills_background(launch: Launch) -> bool:
-    """Return whether the processes that outlive the command are ended. So are those of a mere import."""
-    return launch.get("kills_background", False) or (launch["worker"] and "attempt" not in launch)
-
-
-def _waits(launch: Launch) -> bool:
-    return not (kills_background(launch) or launch.get("background") or "container" in launch)
-
-
 class CommandEnd:
     """Reaps the children of this process, and follows the session of one command. Create it before the start."""
 
@@ -65,13 +56,21 @@ class CommandEnd:
         """`own_status`, once the command has ended."""
         return self.own_status if self.ended_at < math.inf else None
 
+    def kills_rest(self, launch: Launch) -> bool:
+        """Return whether the processes that outlive the command are ended.
+
+        So are those of a mere import, and those of a Python job that has failed before it could end its helpers.
+        """
+        has_failed = self.own_status is not None and not self._has_succeeded
+        return launch.get("kills_background", False) or (launch["worker"] and (has_failed or "attempt" not in launch))
+
     def reap(self, command: int, launch: Launch, usage: Usage) -> list[int]:
         """Reap the children that have exited, add them to `usage`, and return their pids."""
         self._command, self.is_childless, reaped = command, False, []
         try:
             while pid := host_processes.exited_child():
                 is_command = pid == command and self.own_status is None  # a later child may reuse the pid
-                is_work = not is_command and _waits(launch) and host_processes.session_of(pid) == command
+                is_work = not is_command and self._waits(launch) and host_processes.session_of(pid) == command
                 name = host_processes.name_of(Process(pid, 0, 0, alive=False)) if is_work else ""
                 _, status, used = os.wait4(pid, 0)
                 usage.add(used)
@@ -107,6 +106,9 @@ class CommandEnd:
         self._announced, self._announced_at = names, instant
         return names
 
+    def _waits(self, launch: Launch) -> bool:
+        return not (self.kills_rest(launch) or launch.get("background") or "container" in launch)
+
     def _members(self) -> list[Process]:
         found = host_processes.descendants(os.getpid())
         return [each for each in found if host_processes.session_of(each.pid) == self._command]
@@ -114,7 +116,7 @@ class CommandEnd:
     def _on_own_exit(self, status: int, launch: Launch) -> None:
         self.own_status, self._has_succeeded = status, _is_success(os.waitstatus_to_exitcode(status), launch)
         self.look_at = self._exited_at = self._sender_seen_at = now()
-        if not _waits(launch):
+        if not self._waits(launch):
             self._end()
 
     def _on_exit_of_work(self, name: str, status: int, launch: Launch) -> None:

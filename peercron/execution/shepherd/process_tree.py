@@ -18,7 +18,7 @@ from peercron.execution.death_signal import GroupDeathSignals
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.host_processes import descendants
 from peercron.execution.lease import now
-from peercron.execution.shepherd.command_end import CommandEnd, kills_background
+from peercron.execution.shepherd.command_end import CommandEnd
 from peercron.execution.shepherd.command_process import CommandProcess
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.resource_usage import Usage
@@ -94,7 +94,7 @@ class ProcessTree:
         if self._left_behind_at() <= instant:
             if memory.has_killed():
                 self.kill_at = instant
-            elif kills_background(launch):
+            elif self.end.kills_rest(launch):
                 self.kill_at = instant + launch["grace_s"]
             else:
                 self.is_released = True
