@@ -220,7 +220,7 @@ class CallFailed(PeercronError):
 
 
 class ResultDropped(PeercronError):
-    """The call or the earlier step has succeeded, but its value is not JSON or is too long."""
+    """The call has succeeded, but its value is not JSON or is too long."""
 
     code = "result_dropped"
 

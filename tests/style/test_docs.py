@@ -249,7 +249,7 @@ LIMITS: dict[str, int | str] = {
     "size of a checkpoint": _bytes(limits.CHECKPOINT_BYTES_MAX),
     "jobs with health checks": limits.CHECKED_JOBS_MAX,
     "jobs that name the same job in `after`": limits.FOLLOWERS_MAX,
-    "size of a step's result; a larger one is dropped": _bytes(limits.RESULT_BYTES_MAX),
+    "size of a step's result": _bytes(limits.RESULT_BYTES_MAX),
     "size of all results of a flow": _bytes(limits.RESULTS_PER_FLOW_BYTES_MAX),
     "keys of the shared state": limits.KEYS_MAX,
     "size of a key of the shared state": _bytes(limits.KEY_BYTES_MAX),
