@@ -44,6 +44,8 @@ TESTS: Final = {
         "core/queries/flows/test_step_results.py::test_a_step_by_hand_misses_only_an_object_from_level_7_on",
     ),
     7: (
+        "core/queries/slots/test_waiting_work.py::test_an_explicit_forbid_skips_and_so_does_level_7",
+        "core/apply/triggers/test_watched_files.py::test_a_file_that_was_replaced_while_its_node_was_away_starts_the_job",
         "core/apply/alerts/test_outcomes.py::test_a_success_with_other_params_is_no_all_clear_from_level_8_on",
         "core/queries/attempts/test_inputs.py::test_the_arguments_of_a_call_are_the_params_of_its_flow_from_level_8_on",
         "core/queries/flows/test_step_results.py::test_at_level_7_the_step_after_a_dropped_result_fails",

@@ -42,7 +42,7 @@ def test_neither_a_follower_nor_a_node_that_applies_its_log_again_reports():
 
 
 def test_a_step_that_its_overlap_skips_is_reported():
-    @job(after="split")
+    @job(after="split", overlap="forbid")
     async def ship(ctx):
         await ctx.cancelled.wait()
 
