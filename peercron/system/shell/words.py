@@ -35,10 +35,6 @@ class Program(NamedTuple):
     arguments: list[str]
     #: The number of the line in which its command ends.
     line: int = 1
-    #: Whether the next program reads its output.
-    is_piped: bool = False
-    #: Whether it stands in $(…) or in backticks.
-    is_nested: bool = False
 
 
 @dataclass(slots=True)
@@ -58,10 +54,10 @@ class _Level:
             self.words += [] if self.is_target else ["".join(self.parts)]
             self.parts, self.is_target = [], False
 
-    def end_command(self, line: int, operator: str = "") -> Iterator[Program]:
+    def end_command(self, line: int) -> Iterator[Program]:
         self.end_word()
         if program := program_of(self.words):
-            yield program._replace(line=line, is_piped=operator.strip() == "|", is_nested=bool(self.end))
+            yield program._replace(line=line)
         self.words = []
 
 
@@ -86,7 +82,7 @@ def programs_in(text: str) -> Iterator[Program]:
             level.parts.append(OUTPUT)
             levels.append(_Level("`" if token[0] == "`" else ")"))
         elif kind == "operator":
-            yield from level.end_command(line, token[0])
+            yield from level.end_command(line)
         elif kind in ("blank", "redirection"):
             level.end_word()
             level.is_target |= kind == "redirection"
