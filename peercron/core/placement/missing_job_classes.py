@@ -2,7 +2,8 @@
 
 A node without the class refuses the attempt, which does not count as a failure. Later runs of the job avoid this
 node. If all nodes lack the class, later runs try them anyway, because the class may have been installed meanwhile.
-The mark ends with the node's session, and when the node imports its modules again.
+The mark ends with the node's session, when the node imports its modules again, and when a run of the class
+succeeds there.
 
 Once a node has refused a run, it gets that same run again only in a new session.
 

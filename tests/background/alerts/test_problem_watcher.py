@@ -9,15 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from peercron.background.alerts.problem_watcher import LOOK_EVERY_S, STEADY_S, ProblemWatcher
+from peercron.background.alerts.problem_watcher import DEPLOYMENT_S, LOOK_EVERY_S, STEADY_S, ProblemWatcher
 from peercron.core.apply.alerts.problems import note_node, open_problem
+from peercron.core.commands.members import OpenSession, ReportCode
 from peercron.core.commands.message_queues import AckItems, NackItems, PutItem, ReceiveItems
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.members import Member
 from peercron.core.queries.nodes.late_founders import PLACEHOLDER_VERSION
 from peercron.system.telemetry.counters import Gauges, LogRoom
-from tests.core.builders import fired, info, job
+from tests.core.builders import done, fired, info, job
 from tests.http_api.conftest import Site
 
 
@@ -200,3 +201,16 @@ async def test_only_a_comparison_ends_a_difference_of_states(site: Site, watcher
     open_problem(site.node.state, ProblemKind.DIVERGED, "n1")
     open_problem(site.node.state, ProblemKind.STATES_DIFFER, "peercron")
     assert await look(watcher, site) == ["diverged n1", "states_differ peercron"]
+
+
+async def test_old_code_sends_an_alert_only_if_it_outlasts_a_deployment(site: Site, watcher: ProblemWatcher) -> None:
+    state = site.node.state
+    (own,) = state.members
+    done(state, OpenSession(info("other"), 1), state.now_ms)
+    for node, digest in ((own, "1"), ("id-other", "2")):
+        done(state, ReportCode(node, (("import:shop", digest),), ("import:shop",)), state.now_ms)
+    assert "old_code" in [row["check"] for row in (await site.get("/v1/doctor")).json["findings"]]
+    assert "old_code n1" not in await look(watcher, site, DEPLOYMENT_S / 2)
+    assert "old_code n1" in await look(watcher, site, DEPLOYMENT_S / 2)
+    done(state, ReportCode(own, (("import:shop", "2"),), ()), state.now_ms)
+    assert "old_code n1" not in await look(watcher, site)

@@ -98,6 +98,14 @@ def test_a_node_that_has_imported_its_modules_again_lacks_no_class(command: Any)
     assert state.lacking == {}
 
 
+@pytest.mark.parametrize(("level", "others", "left"), [(7, (), 1), (8, (), 0), (8, ("acme.jobs:Other",), 1)])
+def test_a_success_ends_the_mark_of_its_class_from_level_8_on(level: int, others: tuple[str, ...], left: int) -> None:
+    state, run_id = run_of_class("a")
+    state.level, state.lacking = level, {"id-a": (*others, "acme.jobs:Report")}
+    done(state, finished(state.runs[run_id]))
+    assert list(map(len, state.lacking.values())) == [1] * left
+
+
 def test_at_level_7_only_a_new_session_lacks_no_class() -> None:
     state, run_id = run_of_class("a")
     refuse(state, run_id)

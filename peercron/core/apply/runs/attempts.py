@@ -152,6 +152,8 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
             retry_after_ms=_retry_after_ms(command),
         ),
     )
+    if state.lacking and command.outcome is AttemptState.SUCCEEDED and state.level in rules.CODE_VERSIONS:
+        _forget_missing_class(state, run, attempt.member)
     if command.outcome is AttemptState.LOST:
         _retry(state, run, released=released)
     elif command.outcome is AttemptState.REFUSED:
@@ -375,6 +377,15 @@ def _queue_lost_shard(state: ClusterState, shard: Run) -> None:
     elif member is not None and not member.open:
         pause_ms = max(0, retries.node_awaited_until_ms(shard, state.now_ms) - state.now_ms)
     _queue_again(state, shard, pause_ms)
+
+
+def _forget_missing_class(state: ClusterState, run: Run, node_id: str) -> None:
+    """Remove the node's mark for the class of a run that has succeeded there."""
+    target = target_of(run.definition) if run.definition is not None else ""
+    if left := tuple([each for each in state.lacking.get(node_id, ()) if each != target]):
+        state.lacking[node_id] = left
+    else:
+        state.lacking.pop(node_id, None)
 
 
 def _try_other_node(state: ClusterState, run: Run) -> None:
