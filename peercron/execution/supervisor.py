@@ -107,7 +107,7 @@ class Supervisor:
             self.application = Application(
                 config, config.attached, clock, self._commands, self._handle_start, self._handle_result
             )
-            config.attached.running = lambda: self._running
+            config.attached.running = lambda: {key: spec.job_key for key, spec in self._running.items()}
             self._commands.environment = self._calls.environment = self.application.environment
         self._running: dict[tuple[str, int], AttemptSpec] = {}
         self._ended: dict[tuple[str, int], None] = {}

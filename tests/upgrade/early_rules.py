@@ -44,6 +44,8 @@ TESTS: Final = {
         "core/queries/flows/test_step_results.py::test_a_step_by_hand_misses_only_an_object_from_level_7_on",
     ),
     7: (
+        "core/placement/test_missing_job_classes.py::test_at_level_7_only_a_new_session_lacks_no_class",
+        "core/placement/test_missing_job_classes.py::test_a_success_ends_the_mark_of_its_class_from_level_8_on",
         "core/queries/slots/test_waiting_work.py::test_an_explicit_forbid_skips_and_so_does_level_7",
         "core/apply/triggers/test_watched_files.py::test_a_file_that_was_replaced_while_its_node_was_away_starts_the_job",
         "core/apply/alerts/test_outcomes.py::test_a_success_with_other_params_is_no_all_clear_from_level_8_on",

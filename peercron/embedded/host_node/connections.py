@@ -230,11 +230,7 @@ class Connections:
         begun = set(self._attached.running())
 
         def jobs() -> list[str]:
-            return (
-                []
-                if self._processes
-                else [spec.job_key for key, spec in self._attached.running().items() if key in begun]
-            )
+            return [] if self._processes else [job for key, job in self._attached.running().items() if key in begun]
 
         self._waiting.append(process)
         try:

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
 
 from peercron.execution.attached import messages
 from peercron.execution.attached.declarations import Declaration, is_outdated
 from peercron.execution.attached.messages import Message
-
-if TYPE_CHECKING:
-    from peercron.execution.interfaces import AttemptSpec
 
 
 class AttachedProcess:
@@ -63,8 +59,8 @@ class AttachedProcesses:
         self.on_message: list[Callable[[AttachedProcess, Message], None]] = []
         #: Called when a process has declared its jobs, begins to leave, or is gone.
         self.on_change: list[Callable[[], None]] = []
-        #: Returns the attempts that the node runs, by (run id, token).
-        self.running: Callable[[], Mapping[tuple[str, int], AttemptSpec]] = dict
+        #: Returns the job's key of each attempt that the node runs, by (run id, token).
+        self.running: Callable[[], Mapping[tuple[str, int], str]] = dict
         #: Returns the seconds that are left of the application's `shutdown_timeout`.
         self.shutdown_left_s: Callable[[], float] = lambda: 0.0
         self._changed = asyncio.Event()

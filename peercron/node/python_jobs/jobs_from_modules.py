@@ -198,7 +198,7 @@ class JobImports:
         await self._cluster.read_barrier(PROPOSAL_S)
         if not self.is_due():
             return
-        if not self._unreported:
+        if self._digests and not self._unreported:
             await self._apply_all()
             return
         self._replaced = [owner for owner, known in self._unreported.items() if self._revisions(owner) != known]
