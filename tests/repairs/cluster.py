@@ -82,9 +82,10 @@ class Cluster:
         stack.callback(lambda: self._run(server.close()))
         self._session, self._url = background.session, server.url
 
-    def request(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+    def request(self, method: str, path: str, body: Any = None, headers: Any = None) -> tuple[int, Any]:
         async def send():
-            async with self._session.request(method, f"{self._url}/v1/{path}", json=body) as response:
+            url = f"{self._url}/v1/{path}"
+            async with self._session.request(method, url, json=body, headers=headers) as response:
                 return response.status, json.loads(await response.read() or "null")
 
         status, answer = self._run(send())
@@ -179,13 +180,13 @@ class Cluster:
 
 
 @contextmanager
-def cluster_from(day: str, kind: type[Judge], title: str) -> Iterator[Cluster]:
+def cluster_from(day: str, kind: type[Judge], title: str, made: type[Cluster] = Cluster) -> Iterator[Cluster]:
     """Yield a cluster whose story begins on this day, with a model of this kind. An error gets the story as a note."""
     start = int(datetime.fromisoformat(f"{day}T00:00Z").timestamp()) * 1_000
     model = kind(start + 7)  # people never act on the grid of the slots
     with ExitStack() as stack:
         try:
-            yield Cluster(Path(stack.enter_context(TemporaryDirectory())), model, stack)
+            yield made(Path(stack.enter_context(TemporaryDirectory())), model, stack)
         except Exception as error:
             error.add_note("\n".join([f"The story of {title}:", *model.log]))
             raise

@@ -19,7 +19,7 @@ TEXTS: Final[dict[str, str]] = {
     # Slots that got no run.
     "job_paused": "the job was paused",
     "cluster_paused": "the cluster was paused",
-    "last_slot_in_pause": "the cluster was paused, and the job has no later slot",
+    "last_slot_in_pause": "the slot fell into a pause, and the job has no later slot",
     "no_leader": "the cluster had no leader when the slot was due, was restored, or its time jumped",
     "overlap": "run {0} was still running (overlap = {1}, live runs: {2})",
     "overlap_waiting": "run {0} was still waiting (overlap = {1}, live runs: {2})",

@@ -24,7 +24,7 @@ _UNREADABLE: Final = {b"br", b"zstd"} - set(ClientRequest.DEFAULT_HEADERS[hdrs.A
 class OutsideConnector(TCPConnector):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self._factory = partial(_AnswerReader, loop=self._loop)
+        self._factory = partial[ResponseHandler](_AnswerReader, loop=self._loop)
 
 
 class _AnswerReader(ResponseHandler):
@@ -67,7 +67,7 @@ class _AnswerReader(ResponseHandler):
             self._body = body
         super().feed_data(data, size)
 
-    def set_exception(self, exc: BaseException, *cause: Any) -> None:  # type: ignore[override]
+    def set_exception(self, exc: BaseException, *cause: Any) -> None:
         if isinstance(exc, HttpProcessingError):
             # The message ends with the invalid line, which may have a secret, and a pointer into it.
             why = " ".join(exc.message.partition("\n\n")[0].partition(": b")[0].split()).rstrip(":")

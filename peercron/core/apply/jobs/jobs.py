@@ -107,7 +107,7 @@ from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs
 from peercron.core.queries.runs.params import RunParams, kept_params, lacks_given_params
 from peercron.core.queries.slots.admission import has_repairs, retry_of
 from peercron.core.queries.slots.rewinds import set_now_ms
-from peercron.core.queries.slots.waiting_work import refusal_of_sender
+from peercron.core.queries.slots.waiting_work import refusal_of_sender, slot_of_new_work
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.validation.for_each import flaw_of_request
@@ -469,7 +469,7 @@ def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, Run
     If `run_id` is empty, the slot is the current time, and there are no params.
     """
     if not run_id:
-        return state.now_ms, RunParams()
+        return slot_of_new_work(state, job), RunParams()
     known = find_flow(state, flow_to_repeat(state, job, run_id)) if state.level in rules.REPAIRS else None
     flow = known.flow if known is not None else None
     run = find_run(state, run_id)

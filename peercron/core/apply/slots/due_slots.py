@@ -121,7 +121,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     # The misfire policy decides about the only slot of an `at`, as it does for a new job.
     absent_ms = 0 if isinstance(job.definition.trigger, AtTrigger) and is_of_trigger else job.returned_ms
     due = tuple([slot for slot in command.slots if slot > pause_ends_ms and slot > absent_ms and slot not in out])
-    last_ms = _last_slot_in_pause(state, job, command, max(own_ends_ms, absent_ms), pause_ends_ms)
+    last_ms = _last_slot_in_pause(state, job, command, absent_ms, pause_ends_ms)
     if due and is_of_trigger and (why := _already_past(state, job, due[0])):
         # The cluster has missed nothing. So nobody gets an alert, and no flow begins.
         run_id = ledger.run_id_of_slot(job.uid, due[0])
@@ -151,7 +151,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
             _record(state, job, slot_ms, *_outcome_without_run(command, slot_ms, why))
         else:
             chosen.append(slot_ms)
-    if last_ms and isinstance(job.definition.trigger, AtTrigger):
+    if last_ms > own_ends_ms and isinstance(job.definition.trigger, AtTrigger):
         chosen.append(last_ms)
     elif last_ms:
         _record(state, job, last_ms, RunState.MISSED, coded("last_slot_in_pause"))
@@ -173,7 +173,7 @@ def _is_last(job: Job, command: Fire, slot_ms: int) -> bool:
 
 
 def _last_slot_in_pause(state: ClusterState, job: Job, command: Fire, after_ms: int, through_ms: int) -> int:
-    """Return the job's last slot if the plan has it, and only the pause of the cluster keeps it from a run. Else 0."""
+    """Return the job's last slot if the plan has it, and only a pause keeps it from a run. Else 0."""
     if state.level not in rules.WAITING_WORK or not command.slots or command.slots[-1] in dict(command.left_out):
         return 0
     slot_ms = command.slots[-1]

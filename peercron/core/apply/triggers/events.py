@@ -21,7 +21,7 @@ from peercron.core.names import is_valid_name
 from peercron.core.queries.jobs.jobs_by_topic import event_topic, queue_topic
 from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.queries.runs.params import flaw_in_command
-from peercron.core.queries.slots.waiting_work import keeps_all, keeps_in_pause, refusal_of_sender
+from peercron.core.queries.slots.waiting_work import keeps_all, keeps_in_pause, refusal_of_sender, slot_of_new_work
 from peercron.core.reasons import coded
 
 
@@ -51,8 +51,9 @@ def run_on_event(
         why = ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
         ledger.record_slot(state, job.uid, run_id, state.now_ms, RunState.SKIPPED, coded("and", why, cause))
     else:
+        slot_ms = slot_of_new_work(state, job)
         request = RunRequest(
-            run_id, state.now_ms, params=given, cause=cause, member=member, waits_in_pause=waits, failure=failure
+            run_id, slot_ms, params=given, cause=cause, member=member, waits_in_pause=waits, failure=failure
         )
         admit(state, job, request, granting=granting)
     state.touch(job.uid)

@@ -53,6 +53,18 @@ def step_waits_in_pause(state: ClusterState, flow: Flow, job: Job) -> bool:
     return isinstance(first.definition.trigger, AtTrigger)
 
 
+def slot_of_new_work(state: ClusterState, job: Job) -> int:
+    """Return the slot for an event or a request: now, or just after the job's other work of this millisecond.
+
+    Outside flows, work is known by its slot. With one slot, a success would count for the failure of other input.
+    """
+    if state.level not in rules.WAITING_WORK or job.definition.after or job.key in state.followers:
+        return state.now_ms
+    live = (state.runs[run_id].slot_ms for run_id in state.live_runs.get(job.uid, ()))
+    newest_ms = max(live, default=0)
+    return newest_ms + 1 if 0 <= newest_ms - state.now_ms < LIVE_RUNS_PER_JOB_MAX else state.now_ms
+
+
 def room_for_flows(state: ClusterState, job: Job) -> int:
     """Return how many more flows the job may begin. The limit keeps room for their steps, however slow these are."""
     live = len(state.live_flows.get(job.uid, ())) if state.level in rules.WAITING_WORK else 0

@@ -352,13 +352,32 @@ def test_a_job_with_at_runs_after_a_long_pause_of_the_cluster(has_leader, keys):
     assert [run.slot_ms for run in work(state)] == [NOW + SECOND]
 
 
-@pytest.mark.parametrize(("state", "pause"), [(at_level_7, "cluster"), (lambda: cluster("a"), "job")])
-def test_the_pause_of_a_job_with_at_skips_it_and_so_does_that_of_a_cluster_at_level_7(state, pause):
-    state = state()
+@pytest.mark.parametrize("pause", PAUSES)
+def test_a_pause_skips_a_job_with_at_at_level_7(pause):
+    state = at_level_7()
     put(state, trigger=AtTrigger(NOW + SECOND))
     done(state, PAUSES[pause][0])
     lead(state, now_ms=NOW + SECOND)
     assert outcomes(state) == ["skipped"]
+
+
+def test_a_job_with_at_is_missed_in_its_own_pause():
+    state = cluster("a")
+    put(state, trigger=AtTrigger(NOW + SECOND))
+    done(state, PAUSES["job"][0])
+    lead(state, now_ms=NOW + SECOND)
+    done(state, PAUSES["job"][1], NOW + DAY)
+    assert (work(state), outcomes(state)) == ([], ["missed"])
+    assert problem_of(state, ProblemKind.MISSED, "default/job") is not None
+
+
+@pytest.mark.parametrize("command", [RunJob("default/job", (("order", "7"),)), EmitEvent("default", "order")])
+def test_the_work_of_one_millisecond_has_slots_of_its_own(command):
+    state = cluster("a")
+    put(state, trigger=EVENT)
+    for _ in range(3):
+        done(state, command)
+    assert [run.slot_ms for run in work(state)] == [NOW, NOW + 1, NOW + 2]
 
 
 def test_the_last_slot_of_a_schedule_is_missed_in_a_pause_of_the_cluster():
