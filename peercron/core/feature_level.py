@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import MISSING, Field, fields, is_dataclass
 from enum import StrEnum
 from functools import cache, reduce
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
@@ -26,6 +26,9 @@ from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.stored_format import SINCE as SINCE
 from peercron.core.stored_format import level_of_field
+
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
 
 #: The highest level that this release supports.
 LEVEL: Final = 8
@@ -45,7 +48,7 @@ RELEASES: Final[dict[int, str]] = {
 
 #: A function that returns the feature level that a value needs.
 LevelOf = Callable[[Any], int]
-Row = TypeVar("Row")
+Row = TypeVar("Row", bound="DataclassInstance")
 
 
 def objection(state: ClusterState, command: Command, *, name: str = "") -> str:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import signal
 from typing import Final
 
-from peercron.core.run_notes import noted
 from peercron.execution.constants import PROCESS_NAMES_MAX, REASON_CHARS_MAX
 
 APPLICATION_ENDED: Final = "its process of the application ended"
@@ -82,11 +81,6 @@ def with_warning(reason: str, warning: str) -> str:
         return reason
     kept = reason[: max(REASON_CHARS_MAX // 2, REASON_CHARS_MAX - len(warning)) - 2]
     return "; ".join(filter(None, (kept, warning)))[:REASON_CHARS_MAX]
-
-
-def with_note(reason: str, note: str) -> str:
-    """Append a note to a reason. If the attempt succeeds, `report` and the dashboard show it."""
-    return with_warning(reason, noted(note))
 
 
 def timed_out(timeout_s: float) -> str:

@@ -12,6 +12,9 @@ from typing import Final
 
 from peercron.core.reasons import code_of
 
+#: Begins a part of the reason of an attempt whose output is incomplete. Stored runs have this fact only as these words.
+OUTPUT_LOST: Final = "output lost: "
+
 _CLASS_MISSING: Final = r"this node has no Python module |module \S+ on this node has no class |in_process: "
 _ENGINE_MISSING: Final = r"this node has no container engine"
 _SLICE_ENDED: Final = r"its slice (was about to end|ended)"

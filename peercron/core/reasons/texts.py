@@ -403,6 +403,10 @@ TEXTS: Final[dict[str, str]] = {
     "parts_succeeded_before": "all parts succeeded in earlier runs, and none was repeated",
     "part_results_dropped": "result dropped: that of {0:part|parts}, such as {1}: {2}",
     "result_too_much": "its result cannot reach the later steps: {0}; leave short JSON, and keep long data elsewhere",
+    "results_differ": (
+        "the shards left different results, but later steps can get only one; leave none, or use `for_each`, which "
+        "passes on all"
+    ),
     "flow_results_max": "the results of the flow would be longer than {0} characters",
     "part_result_lost": "the result of the part {0} is lost; `peercron run retry` without --failed repeats all parts",
     "part_without_result": "the part succeeded in an earlier run, but its result is lost",

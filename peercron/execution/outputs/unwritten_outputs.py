@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from peercron.core.run_notes import OUTPUT_LOST
+from peercron.core.reasons.outcomes import OUTPUT_LOST
 from peercron.execution.outputs.missing_files import UNWRITTEN
 
 if TYPE_CHECKING:

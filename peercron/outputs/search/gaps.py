@@ -12,7 +12,7 @@ from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.members import Role
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.queries.runs.history_rows import named_nodes
-from peercron.core.run_notes import OUTPUT_LOST
+from peercron.core.reasons.outcomes import OUTPUT_LOST
 from peercron.execution.outputs.missing_files import UNWRITTEN
 from peercron.formats.api.history import SearchGap
 from peercron.node.history.history_queries import unknown_periods

@@ -23,7 +23,7 @@ from peercron.core.queries.attempts.written_outputs import has_written
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.runs.lookups import run_of_shard
 from peercron.core.queries.runs.packed_runs import outcome_and_times, unpack_run
-from peercron.core.run_notes import OUTPUT_LOST
+from peercron.core.reasons.outcomes import OUTPUT_LOST
 from peercron.errors import Refused
 from peercron.execution.outputs.line_blocks import folded
 from peercron.execution.outputs.missing_files import UNWRITTEN

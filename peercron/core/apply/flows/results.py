@@ -91,7 +91,7 @@ def flaw_of_shards(state: ClusterState, run: Run) -> str:
     lost = [part for part in run.ended if run.elements and part.state is RunState.SUCCEEDED and lacks_result(part)]
     if lost and run.elements and (has_values(run) or len(lost) == len(run.elements)):
         return coded("part_result_lost", part_name(run.elements[lost[0].n]))
-    return ""
+    return coded("results_differ") if run.elements is None and _left_out(state, run) else ""
 
 
 def lacks_result(part: Shard) -> bool:
@@ -101,18 +101,15 @@ def lacks_result(part: Shard) -> bool:
 
 
 def reason_of_success(state: ClusterState, run: Run, reason: str) -> str:
-    """Return the reason of a run that has succeeded. If a result is dropped, add why."""
+    """Return the reason of a run that has succeeded. Below `rules.WHOLE_INPUT`, add why a result is dropped."""
     repairs_parts = (
         run.flow == ALONE and run.is_repair and run.elements is not None and state.level in rules.STEP_VALUES
     )
     if state.level not in rules.DROPPED_RESULTS or not (run.flow in state.flows or repairs_parts):
         return reason
     if state.level in rules.WHOLE_INPUT:
-        dropped = _left_out(state, run) if run.elements is None else ""
-    elif run.elements is None:
-        dropped = _dropped_of_attempts(state, run)
-    else:
-        dropped = _dropped_of_parts(state, run, run.elements)
+        return reason
+    dropped = _dropped_of_attempts(state, run) if run.elements is None else _dropped_of_parts(state, run, run.elements)
     return joined([reason, dropped]) if dropped else reason
 
 

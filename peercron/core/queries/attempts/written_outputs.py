@@ -10,7 +10,7 @@ from typing import Final
 
 from peercron.core.limits import SHARDS_SHOWN_MAX
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, LIVE_RUN_STATES, Attempt, AttemptState, Run
-from peercron.core.run_notes import OUTPUT_LOST
+from peercron.core.reasons.outcomes import OUTPUT_LOST
 
 #: These words say that the reader of the output has died, so the report has no tail.
 _READER_DIED: Final = "the peercron process that "

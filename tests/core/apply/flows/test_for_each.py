@@ -366,9 +366,10 @@ def test_a_part_takes_the_lock_of_its_element_when_the_param_is_renamed(before):
 
 
 @pytest.mark.parametrize("shards", [3, 40])
-@pytest.mark.parametrize(("odd", "code"), [("", ""), ("1", "results_left_out")])
-def test_another_parallel_run_says_when_it_leaves_out_different_results(shards, odd, code):
+@pytest.mark.parametrize(("odd", "state", "code"), [("", "succeeded", ""), ("1", "failed", "results_differ")])
+def test_another_parallel_run_fails_if_later_steps_would_get_one_of_different_results(shards, odd, state, code):
     cluster = PartCluster(for_each=None, shards=shards)
     cluster.ends("list")
     cluster.converts(made=lambda n: "odd" if n == odd else "same")
-    assert (code_of(cluster.last().reason), cluster.missing(), cluster.publishes()) == (code, "", {"made": "same"})
+    assert (cluster.last().state, code_of(cluster.last().reason)) == (state, code)
+    assert code or (cluster.missing(), cluster.publishes()) == ("", {"made": "same"})
