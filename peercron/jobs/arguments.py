@@ -262,6 +262,8 @@ class Parameters:
             elif ctx.facts.json_params is not None and name not in ctx.facts.inherited_params:
                 passed = json.loads(str(value)) if name in ctx.facts.json_params else value
                 converted = self._element(parameter, name, passed)
+            elif name in ctx.facts.inherited_params and value == "false" and self._is_untyped(parameter):
+                raise ArgumentError(f'{self._name}: {name} would get the text "false", which is true; annotate it')
             else:
                 converted = self._argument(parameter, name, value, is_call=is_call, is_text=is_text)
             if parameter is self._rest:
@@ -278,6 +280,9 @@ class Parameters:
             command = f"peercron job run {ctx.job.removeprefix('default/')} --param {name}=VALUE"
             raise ArgumentError(f"{self._name} needs the param {name}: give it a default, or use {command}")
         return self._as_call(values, rest, more)
+
+    def _is_untyped(self, parameter: Parameter) -> bool:
+        return parameter is not self._more and parameter.annotation is parameter.empty
 
     def _check_element(self, ctx: Any, given: Mapping[str, object]) -> None:
         """Raise ArgumentError if a part has its element under a name that this code does not take.

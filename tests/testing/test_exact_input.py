@@ -121,3 +121,15 @@ def test_a_function_refuses_a_param_from_a_person_that_no_step_has(name):
 def test_a_function_with_keywords_of_any_name_takes_any_param():
     with LocalCluster(job(name="clean")(lambda dry_run=False, **more: None)) as cluster:
         assert cluster.run("clean", other="yes").state == "succeeded"
+
+
+def test_an_inherited_false_does_not_arrive_as_text_that_counts_as_true():
+    @job(after="clean")
+    def typed(delete: bool):
+        return {"delete": delete}
+
+    untyped = job(name="untyped", after="clean")(lambda delete: {"delete": delete})
+    with LocalCluster(job(name="clean")(lambda delete=False: None), typed, untyped) as cluster:
+        steps = cluster.flow("clean").steps
+    assert (steps["typed"].result, steps["untyped"].state) == ({"delete": False}, "failed")
+    assert "annotate" in steps["untyped"].reason

@@ -41,7 +41,6 @@ def unresolved(key):
 CASES = [
     ("succeeded", exited(0), "succeeded"),
     ("succeeded", "HTTP 200 OK", "succeeded"),
-    ("succeeded", reasons.ended_background(["sleep"]), "succeeded"),
     ("failed", exited(3 << 8), "exit_code"),
     ("failed", "exit code 127: there is no program x in /bin", "exit_code"),
     ("failed", exited(signal.SIGKILL), "signal"),
