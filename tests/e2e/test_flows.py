@@ -26,7 +26,7 @@ class Night:
 
     def jobs(self) -> list[dict[str, Any]]:
         hold, fail = self.path("hold", "$PEERCRON_PARAM_NIGHT"), self.path("fail", "$PEERCRON_PARAM_NIGHT")
-        step = {"shell": "true", "overlap": "queue_all"}
+        step = {"shell": "true"}
         return [
             {"name": self.name("extract"), "schedule": "0 0 1 1 *", "shell": "true"},
             step | {"name": self.name("clean_a"), "after": [self.name("extract")]}
@@ -103,7 +103,7 @@ def test_overlapping_flows_keep_their_own_params_when_leaders_die(tmp_path: Path
         mix.wait_for("clean_b", "succeeded")
         mix.run("tue")
         late.wait_for("load", "skipped")
-        pause.wait_for("load", "skipped")
+        pause.wait_for("clean_b", "queued")
         edit.wait_for("clean_b", "succeeded")
         _replace_leader(cluster)
 
@@ -116,14 +116,14 @@ def test_overlapping_flows_keep_their_own_params_when_leaders_die(tmp_path: Path
         load = edit.jobs()[-1]
         cluster.add_job(load | {"after": load["after"][::-1]})
         for night in (late, pause):
-            night.wait_for("clean_b", "succeeded", 2 if night is late else 1)
+            night.wait_for("clean_b", "succeeded", 2)
         _replace_leader(cluster)
 
         for held in tmp_path.glob("hold-*"):
             held.unlink()
         assert (mix.states(), mix.loads()) == (["succeeded"] * 2, ["mon", "tue"])
         assert (late.states(), late.loads()) == (["succeeded"] * 2, ["mon", "tue"])
-        assert (pause.states(), pause.loads()) == (["skipped", "succeeded"], ["tue"])
+        assert (pause.states(), pause.loads()) == (["succeeded"] * 2, ["mon", "tue"])
         assert (edit.states(), edit.loads()) == (["succeeded"], ["mon"])
         assert (fill.states(), fill.loads()) == (["succeeded"] * 3, ["2023", "2024", "2025"])
 
