@@ -91,6 +91,15 @@ async def test_a_change_of_somebody_else_is_never_reverted(cluster, page):
     assert (job(cluster)["schedule"], job(cluster)["timeout"]) == ("0 4 * * *", "20m")
 
 
+async def test_forbid_is_a_choice_beside_the_default_overlap(cluster, page):
+    for revision, (choice, stored) in enumerate((("Skip any run", "forbid"), ("Skip only slots", None)), start=2):
+        await go(page, EDIT, "Edit report")
+        await page.choose("[name=overlap]", choice)
+        await page.says("aside .diff", "forbid")
+        await saved(page, f"Save as revision {revision}")
+        assert job(cluster).get("overlap") == stored
+
+
 async def test_a_pause_during_an_edit_stays(cluster, page):
     await page.fill("[name=timeout]", "15m")
     cluster.request("POST", "/v1/jobs/report:pause", {"why": "audit"})

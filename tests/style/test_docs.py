@@ -229,8 +229,9 @@ LIMITS: dict[str, int | str] = {
     "attempts of one run; the run ends with the last one": limits.ATTEMPTS_MAX,
     "attempts at a time on one node (`runs_max`); further ones wait or go to other nodes": limits.NODE_RUNS_MAX,
     "ended attempts on one node whose processes live on": execution_limits.BACKGROUND_MAX,
-    'unfinished runs of one job with `overlap = "allow"`; further ones are skipped': limits.LIVE_RUNS_PER_JOB_MAX,
-    'waiting slots with `overlap = "queue_all"`; further ones are skipped': limits.QUEUED_SLOTS_MAX,
+    "unfinished runs of one job; see [overlap](../retries.md#overlap)": limits.LIVE_RUNS_PER_JOB_MAX,
+    "unfinished flows that one job has begun": limits.LIVE_FLOWS_PER_JOB_MAX,
+    "waiting runs of one job; further requests are refused, and `queue_all` skips slots": limits.QUEUED_SLOTS_MAX,
     "size of a task: its `shell`, `script` or `command` with its variables, or an HTTP body with its headers": (
         _bytes(limits.ARGUMENT_BYTES_MAX)
     ),

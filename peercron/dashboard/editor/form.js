@@ -50,8 +50,8 @@ const SOURCES = [
 ];
 /** @type {[string, string][]} */
 const OVERLAPS = [
-  ["", "Skip a slot, let other work wait"],
-  ["forbid", "Skip every new run"],
+  ["", "Skip only slots"],
+  ["forbid", "Skip any run"],
   ["queue_one", "Let one run wait"],
   ["queue_all", "Let all runs wait"],
   ["replace", "Replace the run"],

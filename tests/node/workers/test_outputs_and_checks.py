@@ -1,12 +1,16 @@
 """A voter takes only a worker's own outputs, limits what a worker can cost, and sends it only its own checks."""
 
 import asyncio
+from dataclasses import replace
 from types import SimpleNamespace
+
+import pytest
 
 from peercron.core.command_result import Done, Refusal
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import DrainMember
-from peercron.core.model.health_checks import Check, CommandProbe, HealthReport
+from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, FileProbe, HealthReport
+from peercron.core.model.triggers import ProbeTrigger
 from peercron.core.queries.runs import run_finder
 from peercron.core.queries.runs.lookups import find_run
 from peercron.formats.outputs.packing import PACKED_BYTES_MAX
@@ -16,7 +20,7 @@ from peercron.node.workers.outputs import UPLOAD_S, UPLOADS_MAX, OutputReads, Ou
 from tests.core.builders import cluster, done, finished, started
 from tests.core.fleet import add_fleet, end_patch, start_patch
 from tests.core.worker_builders import hosts, run_on_workers, with_workers
-from tests.node.workers.scripted_workers import DB_TOKEN, Line, job_of
+from tests.node.workers.scripted_workers import DB_TOKEN, Line, hello_of, job_of
 from tests.worker.stage import in_manual_time
 
 
@@ -118,3 +122,11 @@ def test_checks_go_to_the_workers_of_the_job_with_the_results_that_the_state_has
     voters.do(DrainMember("w.01", drained=True))
     voters.until(lambda: not web.all(Checks)[-1].checks)
     assert [each.checks for each in db.all(Checks)] == [()]
+
+
+@pytest.mark.parametrize(("level", "well", "awaits"), [(8, True, True), (8, False, False), (7, True, False)])
+def test_a_worker_that_can_wait_for_a_whole_file_is_asked_to(voters, level, well, awaits):
+    web = voters.join("w", info=replace(hello_of("w").info, level=level))
+    voters.put_job(job_of(trigger=ProbeTrigger(Check(TRIGGER_CHECK, FileProbe("/in")), well)))
+    voters.until(lambda: web.all(Checks)[-1].checks)
+    assert [each.awaits_file for each in web.all(Checks)[-1].checks] == [awaits]
