@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import field
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -113,7 +114,7 @@ class ImportedModule:
     #: The traceback of the failed import. Empty: there is none.
     traceback: str = ""
     #: The checksums of the files that define its jobs. A process of release 0.7.0 gives none.
-    sources: Sequence[int] = ()
+    sources: Sequence[int] = field(default=(), compare=False)
 
     @property
     def digest(self) -> str:

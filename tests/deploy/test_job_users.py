@@ -127,7 +127,7 @@ def test_jobs_take_the_named_users_and_no_others(system, tmp_path):
         assert host.run(f"wc -l < {folder}/bin/dump.log").strip() == "301"
 
         start_long_run(host, "--user ann")
-        host.run(f"{INSTALL} --dc fra")
+        host.run(f"{INSTALL} --dc fra --stop-wait 1s")
         finish_long_run(host)
 
         host.run("peercron job run polite")
