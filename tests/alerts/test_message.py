@@ -187,7 +187,7 @@ def test_a_message_names_the_failed_run_also_while_the_next_one_is_live() -> Non
     done(state, RunJob(KEY), NOW + HOUR)
     place(state)
     assert f"\nmore: peercron run show {run.id}\n" in first
-    assert told(state, *notices).text == first.replace(f"run retry {run.id}", "job explain backup")
+    assert told(state, *notices).text == first
 
 
 @pytest.mark.parametrize("line", ["no disk", "error: no disk"])

@@ -255,10 +255,9 @@ def test_a_subclass_that_arrives_whole_is_accepted():
         assert names_of.enqueue_sync(REPLY, Box[int](content=1), REPLY).result_sync() == ["Reply", "Box", "dict"]
 
 
-def test_a_dataclass_arrives_as_its_base_class_but_with_a_warning(caplog):
-    with LocalCluster(pay):
-        assert pay.enqueue_sync(Refund(Decimal(1), "late")).result_sync() == 1
-    assert "pay: payment: Refund would arrive as its base class Payment" in caplog.text
+def test_a_dataclass_that_would_arrive_as_its_base_class_is_refused():
+    with LocalCluster(pay), pytest.raises(TypeError, match="payment: Refund would arrive as its base class Payment"):
+        pay.enqueue_sync(Refund(Decimal(1), "late"))
 
 
 @peercron.job

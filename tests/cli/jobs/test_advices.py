@@ -258,21 +258,6 @@ NOTES: Final = {
         job("script = '''\n#!/bin/sh\nflock $0 work'''"), "lock", [("flock $0 ", ""), f'+{IT} = "db"']
     ),
     # HTTP and secrets.
-    "a body without a type": Case(
-        job(f'http = {{url = "{URL}", body = "a=1"}}'),
-        'in `http`, add headers = {Content-Type = "application/x-www-form-urlencoded"}',
-        [('"a=1"', f'"a=1", {IT}'), ("in `http`, add ", "")],
-    ),
-    "a body without a type, beside other headers": Case(
-        job(f'http = {{url = "{URL}", body = "[1]", headers = {{A = "b"}}}}'),
-        'in `http.headers`, add Content-Type = "application/json"',
-        [('"b"', f'"b", {IT}'), ("in `http.headers`, add ", "")],
-    ),
-    "a body without a type, below a header": Case(
-        job("[jobs.http]", f'url = "{URL}"', 'body = "[1]"'),
-        'in `http`, add headers = {Content-Type = "application/json"}',
-        [f"+{IT}", ("in `http`, add ", "")],
-    ),
     "a placeholder within a URL": Case(
         job(f'http = {{url = "{URL}/$KEY/a"}}'),
         "put the whole text into that variable",

@@ -74,7 +74,6 @@ def test_a_hint_with_an_instant_can_be_pasted(run, tmp_path, schedule):
         ('shell = "true"\nschedule = "0 9-5 * * *"', "schedule: 9-5 runs through the night"),
         ('shell = "true"\nenv = {A = "${TOKEN}"}', "env.A: ${TOKEN} is passed as it stands"),
         ('shell = "true"\nexit_codes = {retry = [3]}', "exit_codes: the job has no `retry`"),
-        ('http = {url = "http://localhost/", method = "POST", body = "a=b"}', "http"),
     ],
 )
 def test_notes_that_follow_from_the_job_alone_are_printed(run, tmp_path, keys, note):

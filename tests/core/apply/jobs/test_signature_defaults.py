@@ -106,10 +106,10 @@ def test_another_task_has_none_of_the_defaults():
     assert cluster.after(RunJob(FIRST.key)) == ["prod", "staging", None]
 
 
-def test_a_call_passes_on_no_default_that_its_arguments_may_have_replaced():
+def test_a_call_passes_on_its_argument_instead_of_the_default():
     cluster = Cluster(replace(FIRST, trigger=ManualTrigger(), **QUEUE), LATER)
     cluster.after(RunJob(FIRST.key))
-    assert cluster.after(PutItem("default", "q", b'{"db":"test"}')) == ["prod", None]
+    assert cluster.after(PutItem("default", "q", b'{"db":"test"}')) == ["prod", "test"]
 
 
 @pytest.mark.parametrize(("start", "db"), [(RunJob(FIRST.key), "prod"), (PutItem("default", "q", b'{"db":"x"}'), None)])

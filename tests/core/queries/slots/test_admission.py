@@ -308,7 +308,7 @@ def test_requests_of_the_same_instant_are_not_the_same_work():
     for run_id in ids * 2:
         cluster.must(RunJob(BILL, again=run_id))
         cluster.settle()
-    assert successes(cluster) == [MONDAY + 1] * 2
+    assert successes(cluster) == [MONDAY + 1, MONDAY + 2]
 
 
 @pytest.mark.parametrize("changes", [{}, {"overlap": Overlap.ALLOW}, {"flow": FlowPolicy(Overlap.QUEUE_ALL)}])
