@@ -254,9 +254,8 @@ LIMITS: dict[str, int | str] = {
     "size of all results of a flow": _bytes(limits.RESULTS_PER_FLOW_BYTES_MAX),
     "keys of the shared state": limits.KEYS_MAX,
     "size of a key of the shared state": _bytes(limits.KEY_BYTES_MAX),
-    "size of a queue item for a command or a Python job": (
-        f"{_bytes(limits.ITEM_VARIABLE_BYTES_MAX)}; {_bytes(limits.ITEM_VARIABLE_BYTES_MAX // 4 * 3)} if binary"
-    ),
+    "size of a queue item for a command or a Python job": _bytes(limits.ITEM_VARIABLE_BYTES_MAX),
+    "the same for a binary item": _bytes(limits.ITEM_VARIABLE_BYTES_MAX // 4 * 3),
     "size of a value of the shared state, or of a queue item": _bytes(
         max(limits.VALUE_BYTES_MAX, limits.ITEM_BYTES_MAX)
     ),
