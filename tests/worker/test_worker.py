@@ -4,10 +4,11 @@ import asyncio
 import json
 from collections import Counter
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
-from peercron.core.commands.members import ExpireSession, StopSession
+from peercron.core.commands.members import ExpireSession, SetProcesses, StopSession
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted
 from peercron.core.model.policies import Guarantee
 from peercron.errors import ConfigError, DataDirError, Expelled, Refused, TooOld
@@ -369,3 +370,13 @@ async def test_a_worker_stays_with_a_slow_voter_while_its_confirmations_still_gi
     link.tell = tell_late
     await asyncio.sleep(60)
     assert (len(stage.hellos) == 1) == stays
+
+
+@in_manual_time
+async def test_a_reload_tells_the_cluster_that_the_worker_may_have_new_classes(tmp_path, monkeypatch):
+    stage = await Stage(tmp_path).started()
+    monkeypatch.setattr(stage.worker.supervisor, "scan", AsyncMock(return_value=[]), raising=False)
+    monkeypatch.setattr(stage.worker.session.reports, "submit", submit := AsyncMock())
+    await stage.worker.import_modules()
+    await stage.worker.import_modules(again=True)
+    assert [type(call.args[0]) for call in submit.call_args_list] == [SetProcesses]
