@@ -12,14 +12,17 @@ from peercron.background.local_tasks import delete_expired_jobs
 from peercron.clock import ManualClock
 from peercron.core.apply import apply
 from peercron.core.apply.application_jobs import changes as change_numbers
+from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.alerts import ReportProblems
 from peercron.core.commands.application_jobs import ClaimRun, DeclareJob, FinishClaimedRun, OpenScheduler, WithdrawJob
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob
 from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.members import OpenSession
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.runs import Backfill, CancelRun, RunJob
-from peercron.core.model.application_jobs import Timing
+from peercron.core.model.application_jobs import ENDED, Timing
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Notify, Retry
 from peercron.core.model.repairs import work_key
@@ -40,6 +43,7 @@ from tests.core.builders import (
     done,
     finished,
     fired,
+    info,
     internal_error,
     job,
     only_run,
@@ -73,6 +77,22 @@ def state():
     state = cluster("a")
     declare(state, scheduler(state))
     return state
+
+
+@pytest.mark.parametrize(
+    ("level", "next_ms", "lost_through_ms", "waits"),
+    [(8, ENDED, 0, True), (7, ENDED, 0, False), (8, NOW + HOUR, 0, False), (8, ENDED, NOW, False)],
+)
+def test_only_the_last_slot_outlasts_a_pause_from_level_8_on(level, next_ms, lost_through_ms, waits):
+    state = ClusterState()
+    done(state, OpenSession(info("a", level=level), 1))
+    declare(state, session := scheduler(state))
+    done(state, PauseCluster())
+    state.lost_through_ms = lost_through_ms
+    command = ClaimRun(KEY, session, "", NOW, NOW, next_ms)
+    assert done(state, command, NOW + 1).value == ("wait" if waits else "paused")
+    done(state, ResumeCluster(), NOW + 2)
+    assert done(state, command, NOW + 3).value == (f"{job(state).uid}/{NOW}" if waits else "taken")
 
 
 def test_only_the_first_claim_wins_and_its_repeat_gets_the_same_run(state):

@@ -36,7 +36,7 @@ class ClaimOutcome(StrEnum):
     GRANTED = "granted"  # The slot has a run, which the claiming process must carry out.
     TAKEN = "taken"  # The cursor has passed the slot, or has not reached it. The process must adopt the cursor.
     SUPERSEDED = "superseded"  # The cluster has another version of the job.
-    WAIT = "wait"  # The slot is claimed again later: it is part of a backlog, or the process's clock is ahead.
+    WAIT = "wait"  # The slot is claimed again later: after a backlog or a pause, or because the clock is ahead.
     PAUSED = "paused"  # The slot was skipped.
     MAX_INSTANCES = "max_instances"  # The slot was skipped.
     MISSED = "missed"  # The slot was too old to run.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.application_jobs import ClaimRun, DeclareJob, FinishClaimedRun, OpenScheduler, WithdrawJob
 from peercron.core.commands.leases import CloseClient
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX, REASON_LENGTH_MAX
@@ -14,7 +15,7 @@ from peercron.core.model.policies import Notify
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.jobs.application_jobs import settled_claim
+from peercron.core.queries.jobs.application_jobs import awaits_resume, settled_claim
 from peercron.errors import Refused
 from peercron.formats.api import application_jobs as api
 from peercron.formats.api import client_sessions
@@ -58,19 +59,23 @@ async def withdraw_job(request: Request, body: api.WithdrawBody) -> api.Declared
 
 
 async def claim_run(request: Request, body: api.ClaimBody) -> api.Claimed:
-    key, state = full_key(body.job, request.namespace), request.node.state
-    uid = state.job_uids.get(key, "")
-    # Most claims come too late. These need no entry in the log.
-    result = settled_claim(state, state.jobs[uid], body.scheduler, body.due_ms) if uid in state.application_jobs else ""
-    if result != ClaimOutcome.TAKEN:
-        claim = ClaimRun(
-            key, body.scheduler, body.version, body.due_ms, body.slot_ms, body.next_ms or ENDED, body.missed
-        )
-        result = str((await request.commit(claim)).value)
+    key = full_key(body.job, request.namespace)
+    claim = ClaimRun(key, body.scheduler, body.version, body.due_ms, body.slot_ms, body.next_ms or ENDED, body.missed)
+    result = _result_without_entry(request.node.state, claim) or str((await request.commit(claim)).value)
     job = application_job(request.node.state, key)
     if "/" in result:
         return {"outcome": ClaimOutcome.GRANTED.value, "run": result, "job": job}
     return {"outcome": result, "run": None, "job": job}
+
+
+def _result_without_entry(state: ClusterState, claim: ClaimRun) -> str:
+    """Return the result of a claim that needs no entry in the log, or "". It comes too late, or waits in a pause."""
+    if (uid := state.job_uids.get(claim.key, "")) not in state.application_jobs:
+        return ""
+    if settled := settled_claim(state, state.jobs[uid], claim.scheduler, claim.due_ms):
+        return settled if settled == ClaimOutcome.TAKEN else ""
+    waits = awaits_resume(state, state.jobs[uid], slot_ms=claim.slot_ms, next_ms=claim.next_ms)
+    return ClaimOutcome.WAIT.value if waits else ""
 
 
 async def finish_run(request: Request, body: api.FinishBody) -> api.Finished:

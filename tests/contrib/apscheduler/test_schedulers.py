@@ -15,15 +15,20 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from apscheduler import events
+from apscheduler.executors.debug import DebugExecutor
 from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError
 from apscheduler.jobstores.memory import MemoryJobStore
+from apscheduler.schedulers.base import BaseScheduler
 from apscheduler.triggers.calendarinterval import CalendarIntervalTrigger
 from apscheduler.triggers.combining import OrTrigger
 from apscheduler.triggers.cron import CronTrigger
 
 from peercron.contrib.apscheduler import BackgroundScheduler, ClusterJobStore, LocalJobStore, job_json
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.triggers import EveryTrigger
+from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.runs.lookups import last_ended_run
 from tests.core import builders
 
@@ -228,6 +233,62 @@ def test_an_operators_pause_outlives_a_restart(world, store):
     world.commit(ResumeJob("default/job"))
     world.run(4)
     assert world.seconds() == [8, 10]
+
+
+class Original(BaseScheduler):
+    """APScheduler without peercron."""
+
+    def wakeup(self):
+        pass
+
+    def shutdown(self, wait=True):
+        pass
+
+
+def ends_in(*schedulers):
+    """Return a list that gets the code and the instant of each run that these schedulers execute or miss."""
+    ends = []
+    for each in schedulers:
+        mask = events.EVENT_JOB_EXECUTED | events.EVENT_JOB_MISSED
+        each.add_listener(lambda event: ends.append((event.code, event.scheduled_run_time)), mask)
+    return ends
+
+
+@pytest.mark.parametrize(
+    "pause", [(PauseCluster(), ResumeCluster()), (PauseJob("default/job"), ResumeJob("default/job"))]
+)
+@pytest.mark.parametrize(("grace_s", "outcome"), [(None, "succeeded"), (60, "succeeded"), (5, "missed")])
+def test_a_date_job_of_a_pause_ends_as_in_a_paused_apscheduler(world, store, pause, grace_s, outcome):
+    options = {"run_date": world.now() + timedelta(seconds=3), "misfire_grace_time": grace_s}
+    original = Original(timezone=UTC, executors={"default": DebugExecutor()})
+    original.add_job(work, "date", **options)
+    original.start(paused=True)
+    processes = start(world, store, 2, "date", **options)
+    ends, expected = ends_in(*processes), ends_in(original)
+    world.commit(pause[0])
+    index = world.state.index
+    world.run(20)
+    assert (ends, world.state.index) == ([], index)
+    assert all(process.get_job("job") for process in processes)
+
+    world.commit(pause[1])
+    original.resume()
+    original._process_jobs()
+    world.run(4)
+    assert (ends, world.outcomes("job")) == (expected, [outcome])
+    assert (problem_of(world.state, ProblemKind.MISSED, "default/job") is not None) is (outcome == "missed")
+    assert [process.get_jobs() for process in processes] == [[], []]
+
+
+def test_a_date_job_that_is_removed_in_a_pause_does_not_run(world, store):
+    one, _ = start(world, store, 2, "date", run_date=world.now() + timedelta(seconds=3))
+    world.commit(PauseCluster())
+    world.run(5)
+    one.remove_job("job")
+    world.run(2)
+    world.commit(ResumeCluster())
+    world.run(5)
+    assert (world.ran, [process.get_jobs() for process in world.processes]) == ([], [[], []])
 
 
 def test_a_deleted_job_is_declared_again_unless_it_was_stored(world, store):

@@ -30,7 +30,13 @@ from peercron.core.model.repairs import work_key
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
-from peercron.core.queries.jobs.application_jobs import is_application_job, settled_claim, task_of
+from peercron.core.queries.jobs.application_jobs import (
+    awaits_resume,
+    is_application_job,
+    outlasts_pause,
+    settled_claim,
+    task_of,
+)
 from peercron.core.queries.jobs.pauses import paused_until_ms
 from peercron.core.queries.runs.lookups import find_run, live_runs
 from peercron.core.queries.slots.rewinds import has_run_early
@@ -128,6 +134,8 @@ def _obstacle(state: ClusterState, job: Job, command: ClaimRun) -> ClaimOutcome 
         return ClaimOutcome.SUPERSEDED
     if command.slot_ms > state.now_ms + CLAIM_AHEAD_MS_MAX or (state.stage is not None and state.stage.ending):
         return ClaimOutcome.WAIT
+    if awaits_resume(state, job, slot_ms=command.slot_ms, next_ms=command.next_ms):
+        return ClaimOutcome.WAIT
     # Slots that were due together run one after another, and do not count as overlapping.
     is_backlog = any(command.slot_ms <= run.created_ms for run in live_runs(state, job.uid))
     return ClaimOutcome.WAIT if is_backlog else None
@@ -136,10 +144,11 @@ def _obstacle(state: ClusterState, job: Job, command: ClaimRun) -> ClaimOutcome 
 def _decision(state: ClusterState, job: Job, command: ClaimRun) -> tuple[ClaimOutcome, str]:
     """Return whether the slot runs, and why not."""
     slot_ms, live = command.slot_ms, state.live_runs.get(job.uid, ())
-    if slot_ms <= max(job.paused_until_ms(slot_ms), state.cursors[job.uid].paused_through_ms):
-        return ClaimOutcome.PAUSED, ledger.PAUSED
-    if slot_ms <= paused_until_ms(state, slot_ms):
-        return ClaimOutcome.PAUSED, ledger.CLUSTER_PAUSED
+    if not outlasts_pause(state, slot_ms=slot_ms, next_ms=command.next_ms):
+        if slot_ms <= max(job.paused_until_ms(slot_ms), state.cursors[job.uid].paused_through_ms):
+            return ClaimOutcome.PAUSED, ledger.PAUSED
+        if slot_ms <= paused_until_ms(state, slot_ms):
+            return ClaimOutcome.PAUSED, ledger.CLUSTER_PAUSED
     if command.missed:
         return ClaimOutcome.MISSED, coded("claimed_too_late", max(0, state.now_ms - slot_ms))
     if len(live) >= task_of(job).max_instances:

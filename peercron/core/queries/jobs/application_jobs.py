@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import takewhile
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import APPLICATION_JOB_KEPT_MS, APPLICATION_JOB_OVERDUE_MS, UNCLAIMED_JOB_KEPT_MS
 from peercron.core.model.application_jobs import ENDED, PAUSED_BY, SCRIPT, ClaimOutcome
@@ -50,6 +51,19 @@ def settled_claim(state: ClusterState, job: Job, scheduler: int, due_ms: int) ->
     if run_id := next((each for each in state.live_runs.get(job.uid, ()) if held.get(each) == due_ms), ""):
         return run_id
     return ClaimOutcome.TAKEN.value if due_ms <= state.cursors[job.uid].after_ms else ""
+
+
+def outlasts_pause(state: ClusterState, *, slot_ms: int, next_ms: int) -> bool:
+    """Return whether a pause keeps this slot, because no later one makes up for it.
+
+    A slot of the time that a restore has lost is not kept, because it may have had its run.
+    """
+    return state.level in rules.WAITING_WORK and next_ms == ENDED and slot_ms > state.lost_through_ms
+
+
+def awaits_resume(state: ClusterState, job: Job, *, slot_ms: int, next_ms: int) -> bool:
+    """Return whether the scheduler must claim this slot again after a pause."""
+    return (job.paused or state.paused) and outlasts_pause(state, slot_ms=slot_ms, next_ms=next_ms)
 
 
 def is_abandoned(state: ClusterState, job: Job) -> bool:
