@@ -722,11 +722,12 @@ class History:
             new = [run_id for run_id in new if not state.runs[run_id].is_repair]
             new = [run_id for run_id in new if not _waits_as_retry(state.runs[run_id], command)]
             new = [run_id for run_id in new if not _waits_as_step(state, state.runs[run_id])]
+            new = [run_id for run_id in new if not _may_wait_for_flows(state, state.runs[run_id])]
             new = [run_id for run_id in new if not lets_wait(state, state.runs[run_id])]
             if not new or uid not in state.jobs or uid in state.application_jobs:
                 continue
             posting = state.jobs[uid].definition.mode is Mode.QUEUE
-            rows = [state.runs[run_id] for run_id in run_ids if state.runs[run_id].posted or not posting]
+            rows = [run for run in map(state.runs.__getitem__, run_ids) if run.posted or run.is_repair or not posting]
             if state.jobs[uid].definition.flow.overlap is not None:
                 continue  # the overlap policy of the flow replaces that of the job
             is_repairing = any(

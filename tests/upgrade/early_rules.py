@@ -47,6 +47,8 @@ TESTS: Final = {
         "core/placement/test_missing_job_classes.py::test_at_level_7_only_a_new_session_lacks_no_class",
         "core/placement/test_missing_job_classes.py::test_a_success_ends_the_mark_of_its_class_from_level_8_on",
         "core/queries/slots/test_waiting_work.py::test_an_explicit_forbid_skips_and_so_does_level_7",
+        "core/queries/slots/test_waiting_work.py::test_an_edit_makes_the_flow_of_an_event_that_of_a_join_at_level_7",
+        "core/test_application_jobs.py::test_only_the_last_slot_outlasts_a_pause_from_level_8_on",
         "core/apply/triggers/test_watched_files.py::test_a_file_that_was_replaced_while_its_node_was_away_starts_the_job",
         "core/apply/alerts/test_outcomes.py::test_a_success_with_other_params_is_no_all_clear_from_level_8_on",
         "core/queries/attempts/test_inputs.py::test_the_arguments_of_a_call_are_the_params_of_its_flow_from_level_8_on",

@@ -50,7 +50,7 @@ def dismiss_flow(state: ClusterState, command: DismissFlow) -> Verdict:
 def _give_up(state: ClusterState, job: Job, known: KnownFlow, keys: list[str], why: str) -> None:
     flow, steps = known.flow, dict(known.steps)
     if row_of_flow(state, flow) is not None:
-        release(state, work_of(job, flow))
+        release(state, work_of(state, job, flow))
     for key in keys:
         uid = state.job_uids[key]
         run_id = ledger.run_id_of_event(uid, state.index)

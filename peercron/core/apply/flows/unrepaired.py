@@ -52,7 +52,7 @@ def keep_run(state: ClusterState, run: Run, packed: bytes) -> None:
         return
     flow = state.flows.get(run.flow)
     job = first_job_of(state, flow.job_uid) if flow is not None else None
-    work = work_of(job, flow) if job is not None and flow is not None else ""
+    work = work_of(state, job, flow) if job is not None and flow is not None else ""
     row = _row(state, work)
     if row is None and run.is_repair and run.job_uid in state.jobs:  # it may be outside its flow, as with `--alone`
         repaired = run.origin or f"{state.job_uids[first_job(state, run.job_key)]}/{run.slot_ms}"
@@ -74,7 +74,7 @@ def keep_run(state: ClusterState, run: Run, packed: bytes) -> None:
 def note_skipped_step(state: ClusterState, flow: Flow, step: Step) -> None:
     """Begin the row of a live flow whose step got no run. The steps that succeed after it must be kept too."""
     job = first_job_of(state, flow.job_uid) if state.level in rules.UNREPAIRED_FLOWS else None
-    if job is None or not is_left(step) or _row(state, work := work_of(job, flow)) is not None:
+    if job is None or not is_left(step) or _row(state, work := work_of(state, job, flow)) is not None:
         return
     if (row := _new_row(state, job, flow, state.flow_steps[flow.id].values())) is not None:
         _store(state, work, row)
@@ -104,11 +104,11 @@ def _row(state: ClusterState, work: str) -> UnrepairedFlow | None:
 
 def _new_row(state: ClusterState, job: Job, flow: Flow, steps: Iterable[Step]) -> UnrepairedFlow | None:
     """Return a row with the runs that the steps have had without success. None: the flow needs no row."""
-    if is_made_up_for(job, flow):
+    if is_made_up_for(state, job, flow):
         return None
     params = flow.params if is_by_hand(flow.id) else ()
     row = UnrepairedFlow(flow.id, is_requested(state, job, flow), params)
-    has_all = flow.id not in state.repair_flows and work_of(job, flow) == flow.id and row.is_requested
+    has_all = flow.id not in state.repair_flows and work_of(state, job, flow) == flow.id and row.is_requested
     for step in [each for each in steps if each.ended_ms and each.state not in (RunState.SUCCEEDED, RunState.SKIPPED)]:
         if (packed := next(packed_rows_of(state.ended_runs, step.run_id), None)) is not None:
             row = _with_run(state, row, step.run_id, packed)
@@ -139,7 +139,7 @@ def _worth(job_uid: str, packed: bytes) -> tuple[bool, bool]:
 def note_reopened(state: ClusterState, flow: Flow) -> None:
     """Record that an ended flow is live again. It stays unrepaired until it ends."""
     job = state.jobs[flow.job_uid]
-    row = _row(state, work := work_of(job, flow))
+    row = _row(state, work := work_of(state, job, flow))
     if row is not None and row.flow_id == flow.id:
         _store(state, work, _weighed(state, replace(row, packed=b"")))
 
@@ -149,7 +149,7 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
     job = first_job_of(state, flow.job_uid)
     if state.level not in rules.UNREPAIRED_FLOWS or job is None:
         return
-    row = _row(state, work := work_of(job, flow))
+    row = _row(state, work := work_of(state, job, flow))
     if not any(map(is_left, steps.values())):
         release(state, work)
         # A step that has succeeded in this flow has failed after that, in a repetition. That stays a problem.
@@ -280,7 +280,7 @@ def release(state: ClusterState, work: str) -> None:
 def release_flow(state: ClusterState, flow: Flow) -> None:
     """Forget the unrepaired work of a live flow that is being dropped, unless another flow of its slot has the row."""
     job = first_job_of(state, flow.job_uid)
-    row = _row(state, work := work_of(job, flow)) if job is not None and state.unrepaired_flows else None
+    row = _row(state, work := work_of(state, job, flow)) if job is not None and state.unrepaired_flows else None
     if row is not None and row.flow_id == flow.id:
         release(state, work)
 

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import FlowGraph
+from peercron.core.model.jobs import Job
 
 
 def first_job(state: ClusterState, key: str) -> str:
@@ -116,3 +117,16 @@ def flow_before_step(state: ClusterState, key: str, slot_ms: int) -> str:
     live = state.live_flows.get(state.job_uids[first_job(state, key)], ())
     of_slot = (flow_id for flow_id in live if state.flows[flow_id].slot_ms == slot_ms)
     return next((flow_id for flow_id in of_slot if key not in state.flow_steps.get(flow_id, ())), "")
+
+
+def is_of_join(state: ClusterState, job: Job, first_id: str, slot_ms: int) -> bool:
+    """Return whether the ends of other jobs have begun this run or flow of the job, and not an event.
+
+    Their ids look alike, and the job's `after` may have changed since. So the key of an unrepaired flow decides first.
+    """
+    if state.level in rules.FAILED_INPUTS and (rows := state.unrepaired_flows.get(job.uid)):
+        if first_id in rows:
+            return False
+        if (row := rows.get(f"{job.uid}/{slot_ms}")) is not None and row.flow_id == first_id:
+            return True
+    return bool(job.definition.after)

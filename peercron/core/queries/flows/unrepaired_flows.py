@@ -12,7 +12,7 @@ from peercron.core.model.joins import JoinSlot
 from peercron.core.model.policies import Mode
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import RunState
-from peercron.core.queries.flows.jobs_of_flow import has_left
+from peercron.core.queries.flows.jobs_of_flow import has_left, is_of_join
 from peercron.core.queries.flows.joins import has_schedule
 from peercron.core.queries.flows.next_steps import origin
 from peercron.core.queries.flows.unfinished_flows import Cause, cause_of, is_merged
@@ -40,10 +40,10 @@ def first_job_of(state: ClusterState, job_uid: str) -> Job | None:
     return deleted.job if deleted is not None else state.jobs.get(job_uid)
 
 
-def work_of(job: Job, flow: Flow) -> str:
+def work_of(state: ClusterState, job: Job, flow: Flow) -> str:
     """Return the key of a flow's work in `unrepaired_flows`: the id of the flow, or else that of its slot."""
     name = flow.id.partition("/")[2]
-    is_event = name.startswith("e") and not job.definition.after
+    is_event = name.startswith("e") and not is_of_join(state, job, flow.id, flow.slot_ms)
     is_request = name.startswith("m") and not backfill_of(flow.id)
     return flow.id if (is_event or is_request) and flow.slot_ms >= flow.created_ms else f"{job.uid}/{flow.slot_ms}"
 
@@ -54,14 +54,14 @@ def is_by_hand(flow_id: str) -> bool:
 
 def is_requested(state: ClusterState, job: Job, flow: Flow) -> bool:
     """Return whether no schedule has begun the flow."""
-    if job.definition.after and not is_by_hand(flow.id):  # a join
+    if job.definition.after and not is_by_hand(flow.id) and is_of_join(state, job, flow.id, flow.slot_ms):
         return job.uid in state.jobs and not has_schedule(state, job.key)
-    return work_of(job, flow) == flow.id and not flow.id.partition("/")[2].isdecimal()
+    return work_of(state, job, flow) == flow.id and not flow.id.partition("/")[2].isdecimal()
 
 
-def is_made_up_for(job: Job, flow: Flow) -> bool:
+def is_made_up_for(state: ClusterState, job: Job, flow: Flow) -> bool:
     """Return whether any later success does the work of the flow, as for a run by hand without params."""
-    return is_by_hand(flow.id) and work_of(job, flow) == flow.id and not flow.params
+    return is_by_hand(flow.id) and work_of(state, job, flow) == flow.id and not flow.params
 
 
 def is_repeated_by_queue(job: Job, *, manual: bool) -> bool:
@@ -100,7 +100,7 @@ def is_left(step: Step) -> bool:
 def row_of_flow(state: ClusterState, flow: Flow) -> UnrepairedFlow | None:
     """Return the row of a flow, or None if it has none. Another flow of its slot may have the row of that slot."""
     job = state.jobs.get(flow.job_uid)
-    row = state.unrepaired_flows.get(flow.job_uid, {}).get(work_of(job, flow)) if job is not None else None
+    row = state.unrepaired_flows.get(flow.job_uid, {}).get(work_of(state, job, flow)) if job is not None else None
     return row if row is not None and row.flow_id == flow.id else None
 
 

@@ -16,6 +16,7 @@ from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Overlap
 from peercron.core.model.repairs import BackfillRow, Repair, backfill_of, work_key
 from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.flows.jobs_of_flow import is_of_join
 from peercron.core.queries.flows.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.locks import lock_of
 from peercron.core.queries.queues.item_runs import waits_in_queue
@@ -143,7 +144,7 @@ def origin_of(state: ClusterState, first_id: str, *, slot_ms: int, created_ms: i
     """Return the `Run.origin` for a repair of a run or a flow. `first_id`: the id of that run or flow."""
     uid, _, name = first_id.partition("/")
     if name.startswith("e"):  # a join has one run for each slot
-        return "" if uid in state.jobs and state.jobs[uid].definition.after else first_id
+        return "" if uid in state.jobs and is_of_join(state, state.jobs[uid], first_id, slot_ms) else first_id
     if not name.startswith("m") or backfill_of(first_id):
         return ""
     run = find_run(state, first_id)

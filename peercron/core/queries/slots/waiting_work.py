@@ -49,7 +49,7 @@ def step_waits_in_pause(state: ClusterState, flow: Flow, job: Job) -> bool:
     if first is None or flow.id in state.repair_flows or not keeps_in_pause(state, job, begins_flow=False):
         return False
     if is_requested(state, first, flow):
-        return not is_made_up_for(first, flow)
+        return not is_made_up_for(state, first, flow)
     return isinstance(first.definition.trigger, AtTrigger)
 
 

@@ -16,7 +16,7 @@ from peercron.core.commands.jobs import ApplyJobs, JobsPart, MoveJob, PauseJob, 
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.older_levels import command_for_level
-from peercron.core.commands.runs import PlaceRun, RunJob
+from peercron.core.commands.runs import PlaceRun, RetryFlow, RunJob
 from peercron.core.commands.shared_state import DeleteKey, PutKey
 from peercron.core.feature_level import level_of
 from peercron.core.limits import LIVE_FLOWS_PER_JOB_MAX, LIVE_RUNS_PER_JOB_MAX, POSTED_RUNS_MAX, QUEUED_SLOTS_MAX
@@ -398,7 +398,93 @@ def test_a_slot_that_a_restore_has_lost_does_not_run_after_the_pause():
     assert outcomes(state) == ["skipped"]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("pause", PAUSES)
+def test_a_delayed_call_that_comes_due_in_a_pause_runs(pause):
+    state = cluster("a")
+    put(state, trigger=ManualTrigger(), queue="default/calls", concurrency=ONE)
+    done(state, PutItem("default", "calls", b"1", delay_ms=SECOND))
+    done(state, PAUSES[pause][0])
+    lead(state, now_ms=NOW + DAY)
+    ended = work(state)
+    done(state, PAUSES[pause][1], NOW + DAY)
+    assert (len(ended + work(state)), outcomes(state)) == (1, ["succeeded"])
+
+
+def fail(state, name):
+    lead(state)
+    run = next(run for run in state.runs.values() if _is_due(run, [name]))
+    done(state, finished(run, AttemptState.FAILED))
+    return run
+
+
+def follow_another_job(state):
+    put(state, "before", trigger=ManualTrigger())
+    put(state, trigger=ManualTrigger(), after=("default/before",))
+
+
+@pytest.mark.parametrize("failing", ["job", "bill"])
+@pytest.mark.parametrize("is_of_flow", [True, False])
+def test_flows_of_events_are_repaired_after_their_first_job_has_got_an_after(failing, is_of_flow):
+    state = with_step(cluster("a"), trigger=EVENT)
+    send(state, "event", 2)
+    work(state, "job" if failing == "bill" else "bill")
+    runs = [fail(state, failing) for _ in range(2)]
+    follow_another_job(state)
+    for n, run in enumerate(runs):
+        done(state, RetryFlow(run.flow) if is_of_flow else RunJob(run.job_key, again=run.id))
+        assert not [*violations(state)]
+        ended = work(state)
+        assert (ended[0].job_key, ended[0].params, ended[-1].job_key) == (run.job_key, numbered(n), "default/bill")
+    assert (state.unrepaired_flows, problem_of(state, ProblemKind.FAILED, f"default/{failing}")) == ({}, None)
+
+
+def test_an_edit_makes_the_flow_of_an_event_that_of_a_join_at_level_7():
+    state = with_step(at_level_7(), trigger=EVENT)
+    send(state, "event", 1)
+    failed = fail(state, "job")
+    follow_another_job(state)
+    done(state, RetryFlow(failed.flow))
+    assert [run.origin for run in state.runs.values()] == [""]
+
+
+def test_a_live_flow_keeps_its_failure_when_its_first_job_gets_an_after():
+    state = with_step(cluster("a"), trigger=EVENT)
+    put(state, "ship", trigger=ManualTrigger(), after=("default/job",))
+    send(state, "event", 1)
+    work(state, "job")
+    failed = fail(state, "bill")
+    follow_another_job(state)
+    work(state)
+    assert [row.failed for row in state.unrepaired_flows[job(state).uid].values()] == [(failed.id,)]
+
+
+def test_the_flow_of_a_join_is_repaired_after_its_job_has_lost_its_after():
+    state = cluster("a")
+    for name in ("x", "y"):
+        put(state, name, trigger=EVENT)
+    with_step(state, trigger=ManualTrigger(), after=("default/x", "default/y"))
+    send(state, "event", 1)
+    work(state, "x", "y", "job")
+    failed = fail(state, "bill")
+    put(state, trigger=EVENT)
+    done(state, RetryFlow(failed.flow))
+    assert ([run.job_key for run in work(state)], state.unrepaired_flows) == (["default/bill"], {})
+
+
+def test_a_retry_from_before_an_edit_to_mode_queue_costs_no_event():
+    state, history = cluster("a"), History()
+    put(state, trigger=EVENT)
+    send(state, "event", 1)
+    done(state, RunJob("default/job", again=fail(state, "job").id))
+    put(state, trigger=EVENT, overlap=Overlap.QUEUE_ONE, **MODE_QUEUE)
+    history.violations(state)
+    for n in range(3):
+        done(state, command := EmitEvent("default", "order", numbered(n)))
+        assert history.violations(state, command) == []
+    assert len(work(state)) == 4
+
+
+@pytest.mark.parametrize("seed", [n if n < 12 else pytest.param(n, marks=pytest.mark.exhaustive) for n in range(262)])
 def test_random_work_and_pauses_keep_the_invariants(seed):
     dice, state, history = Random(seed), cluster("a", "b"), History()
     for step in range(400):
