@@ -24,7 +24,8 @@ _UNREADABLE: Final = {b"br", b"zstd"} - set(ClientRequest.DEFAULT_HEADERS[hdrs.A
 class OutsideConnector(TCPConnector):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self._factory = partial[ResponseHandler](_AnswerReader, loop=self._loop)
+        reader: type[ResponseHandler] = _AnswerReader
+        self._factory = partial(reader, loop=self._loop)
 
 
 class _AnswerReader(ResponseHandler):
