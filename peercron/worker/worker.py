@@ -75,7 +75,7 @@ class WorkerHealth:
 
     def __init__(self, worker_id: str, reports: Reports, prober: ProberProtocol) -> None:
         self._id = worker_id
-        self._reports = HealthReports(worker_id, self, reports.submit, prober)
+        self.reports = HealthReports(worker_id, self, reports.submit, prober)
         self._session: int | None = None
         self._known: dict[tuple[str, str], bool | None] = {}
         self._tasks: dict[str, Task] = {}
@@ -84,7 +84,7 @@ class WorkerHealth:
         checks, self._session = message.checks, session
         self._known = {(each.job_uid, each.check.name): each.well for each in checks}
         self._tasks = {each.job_uid: each.task for each in checks if each.task is not None}
-        self._reports.keep(
+        self.reports.keep(
             Duty(each.job_uid, each.check.name, self._id, target(each.check, "", settles=each.awaits_file))
             for each in checks
         )
@@ -94,7 +94,7 @@ class WorkerHealth:
         self._session = None
 
     async def close(self) -> None:
-        await self._reports.close()
+        await self.reports.close()
 
     def open_session(self) -> int | None:
         return self._session
@@ -157,6 +157,7 @@ class Worker:
             supervisor=self.supervisor,
             lost_after_max_ms=settings.lost_after_max_ms,
         )
+        self._reconciler.wait_for_files(self._health.reports)
         #: Set when the worker has its first lease.
         self.ready = asyncio.Event()
         #: Set when the worker needs no further session. If `stop` is not the cause, `error` says why it must stop.

@@ -91,7 +91,7 @@ class Nodes(Cluster):
         if self._watcher is None:
             machine, prober = SimpleNamespace(state=self.state, generation=0), SimpleNamespace(look=_look, close=_rest)
             self._watcher = HealthReporter(f"id-{WATCHER}", machine, self._submit, prober)
-            self._watcher._reports._schedule._sleep = lambda _: self._next_probe.wait()
+            self._watcher.reports._schedule._sleep = lambda _: self._next_probe.wait()
         self._watcher.after_turn(self.state.members[f"id-{WATCHER}"].session)
         due, self._next_probe = self._next_probe, asyncio.Event()
         due.set()

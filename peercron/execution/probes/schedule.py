@@ -89,17 +89,28 @@ class ProbeSchedule:
         """Return how many files have stopped changing at the target's path. `on_change` is called for each."""
         return self._settling[probed].count if probed in self._settling else 0
 
+    async def is_calm(self, probed: Target) -> bool:
+        """Look at a watched file now, because it may have changed since its last probe.
+
+        Returns whether it is absent or has stopped changing.
+        """
+        content = (await self._look(probed)).content
+        return content is None or (probed in self._settling and self._settling[probed].has_settled(content))
+
     async def close(self) -> None:
         """Stop all probes."""
         self.keep(())
         await self._prober.close()
 
+    async def _look(self, probed: Target) -> Result:
+        async with self._slots:
+            return await self._prober.look(probed.check.probe, probed.host, probed.check.timeout_ms / 1_000)
+
     async def _watch(self, probed: Target) -> None:
         check, loop = probed.check, asyncio.get_running_loop()
         while True:
             started_s = loop.time()
-            async with self._slots:
-                result = await self._prober.look(check.probe, probed.host, check.timeout_ms / 1_000)
+            result = await self._look(probed)
             await (self._record_file if probed.settles else self._record)(probed, result)
             await self._sleep(max(0.0, check.interval_ms / 1_000 - (loop.time() - started_s)))
 

@@ -28,11 +28,16 @@ def content_of(path: str, status: os.stat_result) -> Content:
     return Content(status.st_ino, status.st_size, status.st_mtime_ns) if is_regular else Content(status.st_ino)
 
 
+def probes_to_settle(check: Check) -> int:
+    """Return how many probes in a row must find the same content."""
+    return max(check.rise, 1 + -(-SETTLE_MS // check.interval_ms))
+
+
 class Settling:
     """Follows the probes of one file. It counts probes instead of time, so a node that was frozen sees no calm."""
 
     def __init__(self, check: Check) -> None:
-        self._needed = max(check.rise, 1 + -(-SETTLE_MS // check.interval_ms))
+        self._needed = probes_to_settle(check)
         self._seen: Content | None = None
         #: How many probes in a row have found `_seen`.
         self._probes = 0
@@ -41,6 +46,10 @@ class Settling:
         self.has_changed = False
         #: How many files have settled.
         self.count = 0
+
+    def has_settled(self, content: Content) -> bool:
+        """Return whether this is the content that has last stopped changing."""
+        return content == self._settled
 
     def note(self, content: Content | None) -> bool:
         """Record the result of a probe. Returns whether the file exists and has stopped changing."""

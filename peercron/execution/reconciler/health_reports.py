@@ -60,6 +60,8 @@ class HealthReports:
         self._duties: list[Duty] = []
         #: The uids of the jobs that share each probe.
         self._jobs_of: dict[Target, list[str]] = {}
+        #: Job uid -> the target of its `on.file`.
+        self._files_of_jobs: dict[str, Target] = {}
         #: For a watched file: `files_settled` when the file was last reported.
         self._files_reported: dict[Duty, int] = {}
         #: True while a report is pending, and during the pause after a failed one.
@@ -71,10 +73,18 @@ class HealthReports:
         self._duties, self._jobs_of = list(duties), {}
         for duty in self._duties:
             self._jobs_of.setdefault(duty.probed, []).append(duty.job_uid)
+        self._files_of_jobs = {duty.job_uid: duty.probed for duty in self._duties if duty.probed.settles}
         reported = self._files_reported
         self._files_reported = {each: reported[each] for each in self._duties if each in reported}
         self._schedule.keep(self._jobs_of)
         self._report()
+
+    def file_of_job(self, job_uid: str) -> Target | None:
+        """See `WatchedFiles`, also for `is_calm`."""
+        return self._files_of_jobs.get(job_uid)
+
+    async def is_calm(self, probed: Target) -> bool:
+        return await self._schedule.is_calm(probed)
 
     async def close(self) -> None:
         self._closed = True

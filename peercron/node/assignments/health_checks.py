@@ -25,7 +25,7 @@ class HealthReporter:
         self, member_id: str, machine: StateMachine, submit: Submit, prober: ProberProtocol | None = None
     ) -> None:
         self._member_id, self._machine = member_id, machine
-        self._reports = HealthReports(member_id, self, submit, prober)
+        self.reports = HealthReports(member_id, self, submit, prober)
         #: Generation, `watch_revision` and `roster_revision` of the state when the checks were last listed.
         self._seen = (-1, -1, -1)
         self._session = 0
@@ -37,7 +37,7 @@ class HealthReporter:
         if now == self._seen:
             return
         self._seen, self._session = now, session
-        self._reports.keep(
+        self.reports.keep(
             Duty(
                 each.job_uid,
                 each.check.name,
@@ -48,7 +48,7 @@ class HealthReporter:
         )
 
     async def close(self) -> None:
-        await self._reports.close()
+        await self.reports.close()
 
     def open_session(self) -> int | None:
         member = self._machine.state.members.get(self._member_id)
