@@ -20,6 +20,7 @@ from django.utils import timezone
 from django.utils.functional import empty
 
 from peercron import Pool
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.commands.message_queues import PutItem
 from peercron.errors import Unreachable
 from peercron.testing import LocalCluster
@@ -123,6 +124,14 @@ def test_the_async_twins_and_async_tasks(cluster, tasks):
     cluster.advance("1s")
     asyncio.run(result.arefresh())
     assert result.return_value == asyncio.run(tasks.double.aget_result(result.id)).return_value == ["a", "a"]
+
+
+def test_a_task_that_comes_due_in_a_pause_is_not_lost(cluster, tasks):
+    result = tasks.add.using(run_after=timezone.now() + timedelta(minutes=5)).enqueue(1)
+    cluster.do(PauseCluster())
+    cluster.advance("3d")
+    cluster.do(ResumeCluster())
+    assert (finished(cluster, result).status, tasks.seen) == ("SUCCESSFUL", [1])
 
 
 def test_priority_and_run_after_decide_the_order(cluster, tasks):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import shutil
 
+import pytest
+
 from tests.e2e.processes import cluster_in, entries, running, wait_for
 from tests.e2e.test_health import IsolatedCluster
 from tests.e2e.worker_processes import fleet_in, wait_connected
@@ -79,3 +81,27 @@ def test_workers_that_share_a_file_start_its_job_once(tmp_path):
         file.touch()
         wait_until_seen(fleet, workers, exists=True)
         assert len(entries(fleet.request("GET", "/v1/jobs/comes/ledger"))) == 1
+
+
+@pytest.mark.parametrize("on_worker", [False, True])
+def test_a_run_that_has_waited_for_a_pause_reads_no_part_of_the_next_upload(tmp_path, on_worker):
+    with fleet_in(tmp_path) as fleet:
+        file, copy, nodes = tmp_path / "orders.csv", tmp_path / "copy", fleet.cluster.nodes[:1]
+        keys = {"name": "comes", "shell": f"cp -n {file} {copy}", "on": {"file": str(file), "interval": "200ms"}}
+        if on_worker:
+            wait_connected((nodes := [fleet.spawn("one")])[0])
+        fleet.request(
+            "PUT", "/v1/jobs/comes", keys | ({"workers": ["web"]} if on_worker else {"nodes": [nodes[0].name]})
+        )
+        wait_until_seen(fleet, nodes, exists=False)
+        fleet.request("POST", "/v1/cluster:pause", {})
+        file.write_text("first\n")
+        (run,) = wait_for(lambda: fleet.request("GET", "/v1/runs")["runs"], "the run that waits")
+        with file.open("w", buffering=1) as upload:
+            upload.write("head\n")
+            fleet.request("POST", "/v1/cluster:resume", {})
+            wait_for(lambda: fleet.run(run["id"])["attempts"], "the attempt")
+            for _ in range(50):
+                fleet.run(run["id"])
+                upload.write("row\n")
+        assert (fleet.ended(run["id"])["state"], copy.read_text()) == ("succeeded", "head\n" + "row\n" * 50)

@@ -399,15 +399,16 @@ def test_a_slot_that_a_restore_has_lost_does_not_run_after_the_pause():
 
 
 @pytest.mark.parametrize("pause", PAUSES)
-def test_a_delayed_call_that_comes_due_in_a_pause_runs(pause):
+def test_a_delayed_call_that_comes_due_in_a_pause_is_not_lost(pause):
     state = cluster("a")
     put(state, trigger=ManualTrigger(), queue="default/calls", concurrency=ONE)
     done(state, PutItem("default", "calls", b"1", delay_ms=SECOND))
     done(state, PAUSES[pause][0])
     lead(state, now_ms=NOW + DAY)
-    ended = work(state)
+    assert len(work(state)) == (pause == "cluster")  # that pause stops no queue
     done(state, PAUSES[pause][1], NOW + DAY)
-    assert (len(ended + work(state)), outcomes(state)) == (1, ["succeeded"])
+    work(state)
+    assert outcomes(state) == ["succeeded"]
 
 
 def fail(state, name):
