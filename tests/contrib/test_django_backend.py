@@ -129,7 +129,7 @@ def test_the_async_twins_and_async_tasks(cluster, tasks):
 def test_a_task_that_comes_due_in_a_pause_is_not_lost(cluster, tasks):
     result = tasks.add.using(run_after=timezone.now() + timedelta(minutes=5)).enqueue(1)
     cluster.do(PauseCluster())
-    cluster.advance("3d")
+    cluster.advance("10m")
     cluster.do(ResumeCluster())
     assert (finished(cluster, result).status, tasks.seen) == ("SUCCESSFUL", [1])
 
