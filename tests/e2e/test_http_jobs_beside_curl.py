@@ -40,7 +40,7 @@ DIFFERENCES = {
         1:
     ]
 }
-OWN_HEADERS = ("User-Agent", "Connection", "Accept-Encoding", "Peercron-")
+OWN_HEADERS = ("User-Agent", "Connection", "Peercron-")
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 LOGIN = {"Authorization": "Bearer abc", "Cookie": "id=1", "X-Open": "1"}
 OTHER_REDIRECT = ("other redirects", "verdict")

@@ -17,7 +17,7 @@ from peercron.execution.constants import HTTP_HEADER_BYTES_MAX
 
 #: Takes the place of `Content-Encoding` in an answer whose body stays compressed.
 STILL_ENCODED: Final = "Still-Encoded"
-#: aiohttp refuses these encodings unless their optional packages are installed. It asks only for the others.
+#: aiohttp refuses these encodings unless their optional packages are installed.
 _UNREADABLE: Final = {b"br", b"zstd"} - set(ClientRequest.DEFAULT_HEADERS[hdrs.ACCEPT_ENCODING].encode().split(b", "))
 
 
@@ -35,10 +35,11 @@ class _AnswerReader(ResponseHandler):
     _body: StreamReader | None = None
     #: The beginning of a line of the head.
     _unended = b""
-    _length: bytes | None = None
+    _lengths = frozenset[bytes]()
+    _has_chunks = False
 
     def set_response_params(self, **params: Any) -> None:
-        self._body, self._unended, self._length = None, b"", None
+        self._body, self._unended = None, b""
         super().set_response_params(**params)
 
     def data_received(self, data: bytes) -> None:
@@ -52,18 +53,23 @@ class _AnswerReader(ResponseHandler):
             super().data_received(data[start:])
 
     def _readable(self, line: bytes) -> bytes:
-        """Return a line of the head as the parser takes it, or nothing if it only repeats the length."""
+        """Return a line of the head as the parser takes it. The length comes once, at the end. Chunks overrule it."""
         name, _, value = line.lower().partition(b":")
-        if name == b"content-length":
-            earlier, self._length = self._length, value.strip()
-            return b"" if earlier == self._length else line
+        if name == b"content-length" and len(self._lengths) < 2:
+            self._lengths |= {each.strip() for each in value.split(b",")}
+            return b""
+        if line in (b"\r\n", b"\n"):
+            lengths = () if self._has_chunks else self._lengths
+            return b"".join(b"Content-Length: %s\r\n" % each for each in lengths) + line
+        self._has_chunks |= name == b"transfer-encoding" and b"chunked" in value
         if name == b"content-encoding" and value.strip() in _UNREADABLE:
             return STILL_ENCODED.encode() + b":" + value
-        return line
+        is_misnamed = b" " in name and value and not name.startswith((b"http/", b" ", b"\t"))
+        return b"Misnamed:" + value if is_misnamed else line
 
     def feed_data(self, data: tuple[RawResponseMessage, StreamReader], size: int = 0) -> None:
         head, body = data
-        self._length = None
+        self._lengths, self._has_chunks = frozenset(), False
         if self._body is None and head.code >= 200:
             self._body = body
         super().feed_data(data, size)

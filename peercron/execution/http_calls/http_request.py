@@ -75,6 +75,7 @@ def open_session(proxy: ForwardProxy) -> ClientSession:
     return ClientSession(
         connector=OutsideConnector(limit=0, force_close=True, socket_factory=open_socket),
         cookie_jar=DummyCookieJar(),
+        skip_auto_headers=("Accept-Encoding",),  # a warning of PHP beside a compressed body would fail finished work
         middlewares=(_send_once, through(proxy)) if proxy.is_involved else (_send_once,),
         max_line_size=HTTP_HEADER_BYTES_MAX,
         max_field_size=HTTP_HEADER_BYTES_MAX,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager
 
@@ -34,6 +35,10 @@ COMPLETE = {
     OK + b"Content-Length: 4\r\n\r\ndoneHTTP/1.1 500 X\r\nContent-Length: 9\r\n\r\nx": ("HTTP 200 OK", "done"),
     OK + b"Transfer-Encoding: chunked\r\n\r\n4\r\ndone\r\n0\r\n\r\n\0\0": ("HTTP 200 OK", "done"),
     OK + b"Content-Length: 4\r\nX: y\r\ncontent-length:4 \r\n\r\ndone": ("HTTP 200 OK", "done"),
+    OK + b"Content-Length: 4, 4\r\n\r\ndone": ("HTTP 200 OK", "done"),
+    OK + b"Content-Length: 9\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n": ("HTTP 200 OK", "ok"),
+    OK + b"Transfer-Encoding: chunked\r\nContent-Length: 9\r\n\r\n2\r\nok\r\n0\r\n\r\n": ("HTTP 200 OK", "ok"),
+    OK + b"Powered By: x\r\nContent-Length: 4\r\n\r\ndone": ("HTTP 200 OK", "done"),
     OK + b"Content-Length: 4\r\nContent-Encoding: rare\r\n\r\ndone": ("HTTP 200 OK", "done"),
     OK + b"Content-Length: 4\r\nContent-Encoding: br\r\n\r\n?!?!": ("HTTP 200 OK", "?!?!"),
 }
@@ -56,6 +61,27 @@ async def test_a_complete_answer_decides(node: Harness, answer: bytes, step: int
     async with answering(answer, step) as address:
         result = await node.run(get(f"http://{address}/"))
     assert (result.outcome, result.reason, result.output_tail) == (AttemptState.SUCCEEDED, *COMPLETE[answer])
+
+
+async def test_a_server_that_would_spoil_its_compression_is_not_asked_for_it(node: Harness) -> None:
+    async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Answer as PHP does with `ob_gzhandler`, after a warning."""
+        is_asked = b"gzip" in await reader.readuntil(b"\r\n\r\n")
+        rest = b"Content-Encoding: gzip\r\n\r\nWarning " + gzip.compress(b"done") if is_asked else b"\r\nWarning done"
+        writer.write(OK + rest)
+
+    async with serving(talk) as address:
+        result = await node.run(get(f"http://{address}/"))
+    assert (result.outcome, result.output_tail) == (AttemptState.SUCCEEDED, "Warning done")
+
+
+async def test_a_job_may_ask_for_compression(node: Harness) -> None:
+    async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(OK + b"Content-Encoding: gzip\r\n\r\n" + gzip.compress(await reader.readuntil(b"\r\n\r\n")))
+
+    async with serving(talk) as address:
+        result = await node.run(get(f"http://{address}/", headers=(("Accept-Encoding", "gzip"),)))
+    assert "Accept-Encoding: gzip" in result.output_tail
 
 
 async def test_a_complete_failure_keeps_its_status(node: Harness) -> None:
