@@ -29,6 +29,7 @@ from peercron.execution.guardian_client.restart import GuardianRestarter
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
 from peercron.execution.job_classes.process_pool import ClassProcessPool
 from peercron.execution.secrets.launch_references import add_references
+from peercron.execution.stopped_calls import one_run_mark
 from peercron.first_use import dataclass
 from peercron.system.shell.inner_shells import flaw_of_inner_shells
 from peercron.system.shell.redirections import BASH, misreads_redirection
@@ -282,7 +283,8 @@ class CommandAttempts:
     def _adopt(self, holds: dict[str, Any]) -> None:
         """Take over an attempt of an earlier start. Its spec lacks task and variables: it never starts again."""
         known = {name: holds["attempt"][name] for name in KNOWN_AFTER_ADOPTION}
-        spec = AttemptSpec(**known, task=CommandTask(), env={}, keep_on_disconnect=holds["keep"])
+        env = one_run_mark(holds["attempt"])
+        spec = AttemptSpec(**known, task=CommandTask(), env=env, keep_on_disconnect=holds["keep"])
         self._running[holds["key"]] = _RunningAttempt(spec, None, lost_after_s=holds["lost_after_s"], is_adopted=True)
         self._on_adopted(spec, holds["lost_after_s"])
 
@@ -322,7 +324,7 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
         processes=spec.processes_max or PROCESSES_MAX,
         memory=task.memory_max_bytes,
         background=command.background is Background.KEEP,
-        attempt={name: getattr(spec, name) for name in KNOWN_AFTER_ADOPTION},
+        attempt={name: getattr(spec, name) for name in KNOWN_AFTER_ADOPTION} | one_run_mark(spec.env),
     )
     add_references(launch, task.env, task.env_file)
     if spec.secrets is not None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
+from typing import Any
 
 from peercron.core.model.runs import AttemptState
 from peercron.core.names import ONE_RUN
@@ -15,3 +17,8 @@ def after_stop(spec: AttemptSpec, result: AttemptResult) -> AttemptResult:
         return result
     reason = f"the call does not start again, because it has no retries: {result.reason}"
     return replace(result, outcome=AttemptState.FAILED, reason=reason)
+
+
+def one_run_mark(entries: Mapping[str, Any]) -> dict[str, str]:
+    """Return the mark of such a call, or nothing. A record keeps it for the `env` of an adopted attempt."""
+    return {ONE_RUN: "1"} if ONE_RUN in entries else {}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import sys
 from pathlib import Path
@@ -45,6 +46,13 @@ def begin_mails(shop: Shop) -> None:
     until(lambda: "send-mails" in shop.jobs(), "the job")
     assert shop.start(sys.executable, "-B", "shop.py", "call", cwd=shop.code).wait(PATIENCE_S) == 0
     until(lambda: shop.calls == ["begin"], "the call")
+
+
+def wait_for_fate(shop: Shop) -> None:
+    def is_dead_letter() -> bool:
+        return any(each["name"].endswith(".dead") for each in (shop.get("/v1/queues") or {"queues": []})["queues"])
+
+    until(lambda: len(shop.calls) > 1 or is_dead_letter(), "the fate of the call")
 
 
 def test_a_stopping_node_waits_for_its_run_and_says_so(tmp_path: Path) -> None:
@@ -113,11 +121,22 @@ def test_only_a_call_with_retries_starts_again_after_a_stop(
     process.wait(PATIENCE_S)
     if is_last:
         shop.another()
-
-    def is_dead_letter() -> bool:
-        return any(each["name"].endswith(".dead") for each in (shop.get("/v1/queues") or {"queues": []})["queues"])
-
-    until(lambda: len(shop.calls) > 1 or is_dead_letter(), "the fate of the call")
+    wait_for_fate(shop)
     assert shop.calls == ["begin"] * (1 if retry is False else 2)
     if retry is False:
         assert "the call does not start again" in json.dumps(until(lambda: shop.get("/v1/problems"), "the problems"))
+
+
+def test_a_call_without_retries_does_not_start_again_after_its_adoption(shop: Shop) -> None:
+    main = MAIN.format(more=', shutdown_timeout="0s", in_process=True')
+    (shop.code / "shop.py").write_text(HEAD + MAILS.format(retry=False, **COROUTINE) + main)
+    process = shop.another()
+    begin_mails(shop)
+    (first,) = shop.nodes()
+    os.kill(first, signal.SIGKILL)
+    until(lambda: set(shop.nodes()) - {first} and shop.jobs(), "the next node")
+    shop.another()
+    process.terminate()
+    process.wait(PATIENCE_S)
+    wait_for_fate(shop)
+    assert shop.calls == ["begin"]

@@ -32,7 +32,7 @@ from peercron.execution.job_classes.process_pool import has_own_process_keys
 from peercron.execution.job_classes.work import work_of
 from peercron.execution.outputs.output import read_end, text_tail
 from peercron.execution.process_attempts import KNOWN_AFTER_ADOPTION, file_stem, launch_message
-from peercron.execution.stopped_calls import after_stop
+from peercron.execution.stopped_calls import after_stop, one_run_mark
 from peercron.first_use import dataclass
 from peercron.system.background_tasks import Tasks
 
@@ -134,7 +134,7 @@ class AttachedAttempts:
     async def adopt(self) -> list[AttemptSpec]:
         """Take over the attempts that processes hold from an earlier node, and return them. Raises OSError."""
         for path, record in (await asyncio.to_thread(records.held_records, self._data_dir)).items():
-            spec = AttemptSpec(**record["spec"], task=ClassTask(record["target"]), env={})
+            spec = AttemptSpec(**record["spec"], task=ClassTask(record["target"]), env=one_run_mark(record))
             deadlines = record["timeout_at"], record["deadline_at"]
             self._follow(_Attempt(spec, path.stem, *deadlines, was_sent=True, record=path))
         # Adopted attempts get time for the first lease. The reconciler starts no others before it.
@@ -327,6 +327,7 @@ class AttachedAttempts:
             "target": task.target,
             "timeout_at": attempt.timeout_at,
             "deadline_at": attempt.deadline_at,
+            **one_run_mark(spec.env),
         }
         try:
             attempt.record = records.write_record_anywhere(self._data_dir, f"{attempt.key}.json", record)

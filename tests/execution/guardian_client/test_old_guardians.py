@@ -13,6 +13,7 @@ import pytest
 
 from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
+from peercron.core.names import ONE_RUN
 from peercron.execution import reasons
 from peercron.execution.guardian_client import connection as guardian_connection
 from peercron.execution.guardian_client import old_guardians
@@ -81,6 +82,14 @@ async def test_an_adopted_step_keeps_its_output_its_result_and_its_usage(node: R
     assert not is_dead(guardian)
     node.supervisor.forget(*key)
     await until(lambda: is_dead(guardian))
+
+
+@pytest.mark.parametrize(("env", "outcome"), [({ONE_RUN: "1"}, AttemptState.FAILED), ({}, AttemptState.LOST)])
+async def test_a_stop_fails_an_adopted_call_without_retries(node: Restarts, env: dict, outcome: AttemptState) -> None:
+    key, _ = await node.extended(env=env)
+    await node.restart()
+    await node.supervisor.close(0.0)
+    assert (await node.result(key)).outcome is outcome
 
 
 async def test_a_result_is_kept_over_restarts_until_it_is_forgotten(node: Restarts) -> None:
