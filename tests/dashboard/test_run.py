@@ -69,6 +69,14 @@ async def wheel(page, pixels):
     await page.look(FRAMES)
 
 
+async def test_home_says_why_a_run_has_failed_if_its_output_does_not(cluster, page):
+    ended(cluster, "uploads", "(sleep 0.2; exit 3) & echo all is sent")
+    node = cluster.nodes[0]
+    await page.open(f"http://{node.host}:{node.http_port}/")
+    await page.says(".problem:has([href*=uploads]) .error-line", "all is sent")
+    assert "failed in the background" in await page.text(".problem:has([href*=uploads])")
+
+
 async def test_the_output_of_real_programs_loses_nothing(cluster, page, tmp_path):
     (tmp_path / "listed").mkdir()
     (tmp_path / "listed" / "report.csv").touch()

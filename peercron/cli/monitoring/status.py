@@ -53,7 +53,7 @@ def status() -> int:
         print_message(options, f"workers  {counts_text(workers['counts'])}")
     if cluster.get("paused"):
         end = options.zone.phrase(cluster["paused_until"]) if "paused_until" in cluster else "`peercron resume`"
-        print_message(options, f"paused   slots of all jobs are skipped until {end}")
+        print_message(options, f"paused   scheduled slots are skipped until {end}")
     print_message(options, "")
     columns: tuple[Column[MemberView], ...] = COLUMNS
     if options.output == "wide":

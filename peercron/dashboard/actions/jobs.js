@@ -89,7 +89,7 @@ export function pauseJobs(keys) {
   });
   return ask({
     title: `Pause ${jobsText(keys)}?`,
-    text: "Planned runs are skipped until the pause ends. Live runs continue, with their retries.",
+    text: "Planned runs are skipped. Events, files and calls wait. Live runs continue, with their retries.",
     content: [listed(keys, "paused"), endAndNoteFields("When somebody resumes it")],
     verb: keys.length === 1 ? "Pause" : `Pause ${jobsText(keys)}`,
     command: keys.length > 3 ? undefined : (values) => `job pause ${names(...keys)}${flagsOf(values)}`,

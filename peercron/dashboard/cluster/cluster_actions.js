@@ -149,7 +149,7 @@ function pauseAll() {
 function resumeAll() {
   return ask({
     title: "Resume all schedules?",
-    text: "Each job runs again from its next slot. Jobs that were paused one by one stay paused.",
+    text: "Waiting work begins, and schedules go on with their next slot. Jobs paused one by one stay paused.",
     verb: "Resume all",
     command: "resume",
     submit: () => write("/v1/cluster:resume", {}).then(() => "The schedules are resumed"),

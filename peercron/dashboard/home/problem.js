@@ -69,7 +69,9 @@ function title({ kind, wording, subject, flow, jobs, job_count, recovered }) {
 function details({ kind, since, last, reason, last_line, flow, change, jobs: [job], job_count, recovered }) {
   const start = ["Since ", time(since, { day: toMs(since) < new Date(now()).setHours(0, 0, 0, 0) })];
   const changed = change && ["changed ", change.by && ["by ", h("b", {}, change.by), " "], "at ", time(change.at)];
-  const why = (!last_line || recovered || job?.outcome !== "failed") && reason;
+  // The output need not name the cause, as after a failure in the background.
+  const isInLine = last_line && (job_count > 1 || reason.endsWith(last_line) || last_line.includes(reason));
+  const why = (!isInLine || recovered || job?.outcome !== "failed") && reason;
   if (kind === "time_ahead") return [capitalized(reason)]; // its start is unknown
   if (kind === "disconnected") return [start, "if the host is off, confirm that to move them now"];
   if (kind === "long" && job?.outcome === "running" && job.started_at) {

@@ -17,7 +17,7 @@ from peercron.system.shell.words import SH_LIKE, programs_in, shell_and_line
 
 MISREAD: Final = "the sh of Debian and Ubuntu reads &> as &, and goes on before the work is done; write > FILE 2>&1"
 CUT_SHORT: Final = (
-    "the container ends with its shell, which kills what & has started; add `wait`, or for a helper, set "
+    "the container ends with its shell, which kills what & has started; add `wait $!`, or for a helper, set "
     'background = "kill"'
 )
 #: Its group has `&>`, `&` or `wait`. The other branches skip the places where these mean something else.

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.flows import Step
+from peercron.core.model.health_checks import Check, FileProbe
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.pools import format_rate
@@ -383,6 +384,8 @@ def _trigger_text(job: Job) -> str:
             return f"the job runs on each event {namespace}/{name}"
         case QueueTrigger(namespace, name):
             return f"the job runs whenever an item is put into queue {namespace}/{name}"
+        case ProbeTrigger(Check(probe=FileProbe(path)), True):
+            return f"the job runs whenever the file {path} has appeared or changed, and then stays the same"
         case ProbeTrigger(_, well):
             return f"the job runs whenever its probe begins to {'pass' if well else 'fail'}"
         case ManualTrigger() if job.definition.queue:

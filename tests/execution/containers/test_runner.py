@@ -141,7 +141,7 @@ async def test_a_container_fails_if_any_of_its_processes_was_killed_for_memory(n
 
 @pytest.mark.processes
 @pytest.mark.parametrize(
-    ("line", "advice"), [("backup &", "add `wait`"), ("backup &> log", "> FILE 2>&1"), ("a & b & wait", "")]
+    ("line", "advice"), [("backup &", "add `wait $!`"), ("backup &> log", "> FILE 2>&1"), ("a & b & wait", "")]
 )
 async def test_a_stored_container_that_would_end_before_its_work_does_not_start(node, engine, line, advice):
     engine.make("succeed")

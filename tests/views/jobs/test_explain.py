@@ -16,7 +16,7 @@ from peercron.core.commands.namespaces import SetNamespace
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import Backfill, CancelRun, RunJob
 from peercron.core.limits import INSTANT_MS_MAX
-from peercron.core.model.health_checks import TRIGGER_CHECK, Check, FileProbe
+from peercron.core.model.health_checks import TRIGGER_CHECK, Check, EndpointProbe, FileProbe
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.snapshot_restore import Stage
@@ -270,8 +270,13 @@ def test_the_next_slot_can_be_unknown_or_the_last_one_over(next_ms: int | None, 
 
 @pytest.mark.parametrize(("well", "begins"), [(True, "pass"), (False, "fail")])
 def test_a_probe_trigger_says_which_result_starts_the_job(well: bool, begins: str) -> None:
-    state = site(trigger=ProbeTrigger(Check(TRIGGER_CHECK, FileProbe("/x")), well))
+    state = site(trigger=ProbeTrigger(Check(TRIGGER_CHECK, EndpointProbe("db", 5432)), well))
     assert f"the job runs whenever its probe begins to {begins}" in why(state)
+
+
+def test_a_file_trigger_names_its_file() -> None:
+    state = site(trigger=ProbeTrigger(Check(TRIGGER_CHECK, FileProbe("/x")), well=True))
+    assert "the job runs whenever the file /x has appeared or changed, and then stays the same" in why(state)
 
 
 def test_the_items_of_a_queue_are_counted_by_what_they_wait_for() -> None:
