@@ -7,10 +7,12 @@ import inspect
 import logging
 import os
 import sys
+import threading
 from collections.abc import Iterable, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from traceback import walk_stack
 from typing import TYPE_CHECKING, Any, Final, Literal
@@ -26,6 +28,7 @@ from peercron.client.node_directory import DEFAULT_FOLDER, read_record
 from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
 from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, url_scheme, worker_urls
+from peercron.embedded.sigterm import call_at_sigterm
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.formats.api import routes
 from peercron.formats.api.caller_headers import MINIMAL
@@ -213,6 +216,11 @@ class Node:
         undo.push_async_callback(jobs.stop, wait_s=self._shutdown_s)
         undo.enter_context(follow_late_jobs(jobs._modules, jobs.start))  # noqa: SLF001 - not for users
         await attachment.start()
+        if threading.current_thread() is threading.main_thread():  # `start_in_thread` does this for its own node
+            undo.callback(call_at_sigterm(partial(self._stop_from_thread, asyncio.get_running_loop())))
+
+    def _stop_from_thread(self, loop: asyncio.AbstractEventLoop) -> None:
+        asyncio.run_coroutine_threadsafe(self.__aexit__(), loop).result(self._shutdown_s + STOP_S)
 
     def _attachment(self, jobs: ApplicationJobs) -> Attachment | DevelopmentAttachment:
         if is_linux():

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec
 from peercron.client.launcher import server_processes
 from peercron.client.launcher.node_enabled import log_once, why_not_attached
 from peercron.embedded.node import STOP_S, Node
+from peercron.embedded.sigterm import call_at_sigterm
 from peercron.errors import ConfigError, Problem
 from peercron.jobs.missing_await import has_running_loop
 from peercron.system.host.systems import is_linux
@@ -118,6 +119,7 @@ class NodeInThread:
             _check_threads()
             self._thread = _NodeThread(self._node)
             call_at_exit(self.stop)
+            call_at_sigterm(self.stop)
             self._thread.started.result()
 
     def after_fork(self) -> None:

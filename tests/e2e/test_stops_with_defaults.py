@@ -140,3 +140,25 @@ def test_a_call_without_retries_does_not_start_again_after_its_adoption(shop: Sh
     process.wait(PATIENCE_S)
     wait_for_fate(shop)
     assert shop.calls == ["begin"]
+
+
+@pytest.mark.parametrize(
+    "main",
+    [
+        'peercron.start_in_thread(jobs=JOBS, data_dir=os.environ["APP_DATA"], in_process=True)\ntime.sleep(600)',
+        'async def main():\n async with peercron.Node(jobs=JOBS, data_dir=os.environ["APP_DATA"], in_process=True):\n'
+        "  await asyncio.sleep(600)\nasyncio.run(main())",
+    ],
+    ids=["threads", "asyncio"],
+)
+@pytest.mark.parametrize("signals", [1, 2])
+def test_a_program_without_a_handler_dies_of_sigterm_only_after_its_run(shop: Shop, main: str, signals: int) -> None:
+    (shop.code / "shop.py").write_text(HEAD + MAILS.format(retry=False, **PLAIN) + main)
+    process = shop.start(sys.executable, "-B", "shop.py", cwd=shop.code)
+    begin_mails(shop)
+    process.terminate()
+    until(lambda: "25 s for send-mails" in shop.log or process.poll() is not None, "the line in the log")
+    assert process.poll() is None
+    process.terminate() if signals == 2 else (shop.folder / "go").touch()
+    assert process.wait(PATIENCE_S) == -signal.SIGTERM
+    assert shop.calls == ["begin", "end"][: 3 - signals]

@@ -159,6 +159,10 @@ def lacks_threads() -> bool:
     return (uwsgi := _uwsgi()) is not None and not getattr(uwsgi, "has_threads", True)
 
 
+def is_uwsgi() -> bool:
+    return _uwsgi() is not None
+
+
 def is_worker() -> bool:
     """Return whether a server or a reloader has started this process, and may start another one in its place."""
     if _uwsgi() is not None or "gunicorn.arbiter" in sys.modules:

@@ -37,6 +37,7 @@ from peercron.contrib.apscheduler.held_jobs import CommandJobs, HeldJobs, is_loa
 from peercron.contrib.apscheduler.job_stores import ClusterJobStore, LocalJobStore
 from peercron.core.names import is_valid_name
 from peercron.embedded.node_for_threads import NodeInThread, call_at_exit, start_in_thread
+from peercron.embedded.sigterm import call_at_sigterm
 from peercron.system.serialization.type_hints import signature_of
 
 #: The default of `misfire_grace_time`. With APScheduler's 1 s, an election or a restart would drop runs.
@@ -218,7 +219,8 @@ class Clustered(base.BaseScheduler):
         self._claimer_thread, self._pid = thread, os.getpid()
         thread.start()
         # The node has registered its exit function already, and the last one is called first.
-        call_at_exit(partial(self._end_at_exit, claimer, thread))
+        call_at_exit(end := partial(self._end_at_exit, claimer, thread))
+        call_at_sigterm(end)
         if hasattr(os, "register_at_fork"):
             os.register_at_fork(after_in_child=claimer.cluster.after_fork)
         try:

@@ -17,6 +17,7 @@ from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.names import short_name
+from peercron.core.queries.flows.joins import has_schedule
 from peercron.core.queries.flows.unrepaired_flows import is_made_up_for, is_requested
 from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.reasons import coded
@@ -49,7 +50,7 @@ def step_waits_in_pause(state: ClusterState, flow: Flow, job: Job) -> bool:
     if first is None or flow.id in state.repair_flows or not keeps_in_pause(state, job, begins_flow=False):
         return False
     if is_requested(state, first, flow):
-        return not is_made_up_for(state, first, flow)
+        return not (is_made_up_for(state, first, flow) and has_schedule(state, first.key))
     return isinstance(first.definition.trigger, AtTrigger)
 
 

@@ -327,6 +327,16 @@ def test_a_pause_skips_only_a_step_that_a_later_slot_makes_up_for(pause, trigger
     assert outcomes(state, "bill") == [outcome]
 
 
+def test_a_step_after_a_run_by_hand_waits_in_a_pause_if_no_schedule_repeats_it():
+    state = with_step(cluster("a"), trigger=ManualTrigger())
+    done(state, PauseJob("default/bill"))
+    done(state, RunJob("default/job"))
+    assert len(work(state)) == 1
+    done(state, ResumeJob("default/bill"))
+    work(state)
+    assert outcomes(state, "bill") == ["succeeded"]
+
+
 def test_a_join_without_a_schedule_waits_for_the_end_of_a_pause():
     state = cluster("a")
     for name in ("x", "y"):
