@@ -72,7 +72,7 @@ def _hidden(definition: Definition, arguments: Arguments, candidates: list[tuple
         if declared is not None and (problem := flaw_of_value(declared, text, matcher)):
             return (), words(problem)
         if name == definition.lock_per:
-            return (), f"lock_per: the argument {name} is too long, not plain text, or named like a secret"
+            return (), f"lock_per: the argument {name} is too long, not plain text, or like a secret"
         if isinstance(task, ClassTask):
             taken.append((name, text))
         elif (

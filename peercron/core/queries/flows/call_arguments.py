@@ -1,7 +1,7 @@
 """The arguments of a call, as the params of its flow.
 
 The flow keeps the call's item. The arguments that fit are in `Flow.params`, which each run copies and readers see.
-A step gets the others, and those with the name of a secret, only when its attempt starts.
+A step gets the others, and those with a secret, only when its attempt starts.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ _SECRET_NAME: Final = lazy_pattern(
     r"PASSW|PASSPHRASE|SECRET|TOKEN|CREDENTIAL|(API|ACCESS|PRIVATE)_?KEY|(^|_)(AUTH|PASS|PIN|PW|PWD)($|_)",
     re.IGNORECASE | re.ASCII,
 )
+#: Matches the password of a URL. Its group has a key of JSON, or a name before `=`. `apply` asks this too.
+_WITHIN_TEXT: Final = lazy_pattern(r'://[^/@:\s]*+:[^/@\s]++@|(?<![\w-])([\w-]++)(?:"\s*+:|=)', re.ASCII)
 _SURROGATE: Final = lazy_pattern("[\ud800-\udfff]")
 
 
@@ -81,6 +83,10 @@ def is_secret_name(name: str) -> bool:
     return _SECRET_NAME.search(name) is not None
 
 
+def _has_secret(name: str, text: str) -> bool:
+    return is_secret_name(name) or any(not key or is_secret_name(key) for key in _WITHIN_TEXT.findall(text))
+
+
 def shown_arguments(call: CallArguments) -> Params:
     """Return the arguments for `Flow.params`: the shortest that each kind of task can get, without secrets."""
     arguments, shown, room = read_arguments(call), dict[str, str](), SHOWN_BYTES_MAX
@@ -88,7 +94,7 @@ def shown_arguments(call: CallArguments) -> Params:
         size = len((name + text).encode())
         if len(shown) == SHOWN_MAX or size > room or variable(name) in shown or name in arguments.broken_names:
             continue
-        if is_printable(text) and not (flaw(((name, text),), CommandTask()) or is_secret_name(name)):
+        if is_printable(text) and not (flaw(((name, text),), CommandTask()) or _has_secret(name, text)):
             shown[variable(name)], room = name, room - size
     names = set(shown.values())
     return tuple([pair for pair in arguments.params if pair[0] in names])

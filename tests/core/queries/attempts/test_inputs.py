@@ -143,6 +143,13 @@ def test_two_arguments_do_not_share_a_variable() -> None:
     assert "would share PEERCRON_PARAM_V" in spec_of(after_call({"v": 1, "V": 2}), "charge").problem
 
 
+@pytest.mark.parametrize("value", ["postgres://ann:tiger@db/shop", {"smtp": {"password": "tiger"}}, "/a?token=tiger"])
+def test_readers_see_no_secret_within_an_argument(value: Any) -> None:
+    state = after_call({"v": value, "text": "a token for http://shop:80/ann@example.org"})
+    assert [name for name, _ in only_run(state, "charge").params if name in ("v", "text")] == ["text"]
+    assert "tiger" in variables(state)["V"]
+
+
 def test_an_http_step_gets_a_secret_argument_only_if_it_names_it() -> None:
     assert "API_KEY" not in variables(after_call({"api_key": "tiger"}, task=HTTP))
     assert variables(after_call({"api_key": "tiger"}, task=HTTP, params=(("api_key", ""),)))["API_KEY"] == "tiger"
