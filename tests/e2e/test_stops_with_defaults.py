@@ -162,3 +162,24 @@ def test_a_program_without_a_handler_dies_of_sigterm_only_after_its_run(shop: Sh
     process.terminate() if signals == 2 else (shop.folder / "go").touch()
     assert process.wait(PATIENCE_S) == -signal.SIGTERM
     assert shop.calls == ["begin", "end"][: 3 - signals]
+
+
+def test_the_stop_of_all_nodes_keeps_a_majority_for_the_result_of_the_last_run(tmp_path: Path) -> None:
+    with cluster_in(tmp_path, flags=("--stop-wait", "1m")) as cluster:
+        busy = start_run(cluster)
+        for node in (busy, *cluster.others(busy)):
+            node.signal(signal.SIGTERM)
+        wait_for(lambda: all("waiting_for_runs" in node.log_text() for node in cluster.alive_nodes), "the waits")
+        assert len(cluster.alive_nodes) >= 2
+        (cluster.folder / "go").touch()
+        wait_for(lambda: not cluster.alive_nodes, "the end of the nodes")
+        for node in cluster.nodes:
+            node.spawn()
+        cluster.wait_ready()
+        assert [each["state"] for each in attempts(cluster)] == ["succeeded"]
+
+
+def test_a_voter_does_not_wait_for_the_run_of_a_node_that_stays(tmp_path: Path) -> None:
+    with cluster_in(tmp_path, flags=("--stop-wait", "5m")) as cluster:
+        assert [node.stop() for node in cluster.others(start_run(cluster))] == [0, 0]
+        (cluster.folder / "go").touch()

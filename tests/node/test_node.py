@@ -245,6 +245,7 @@ async def test_a_stopping_node_waits_for_its_attempts(monkeypatch: pytest.Monkey
         supervisor=SimpleNamespace(running=running),
         hurry=hurry,
         failed=failed,
+        _jobs_that_need_vote=lambda is_early: [],
     )
     waiting = asyncio.ensure_future(Node._wait_for_attempts(node, restart=False))
     if end != "time":

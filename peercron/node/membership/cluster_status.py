@@ -16,7 +16,7 @@ from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import LEVEL, RELEASES, members_behind
 from peercron.core.model.alerts import ProblemKind
-from peercron.core.model.members import VOTING, Invitation, Role, Seat
+from peercron.core.model.members import VOTING, Invitation, Member, Role, Seat
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.attempts.uncertain_attempts import disconnected_on
@@ -204,6 +204,15 @@ class ClusterStatus:
         if not missing or len(voters) - len(missing) >= quorum:
             return ""
         return f"jobs need {quorum} of {counted(len(voters), 'voter')}; no answer yet from {', '.join(missing)}"
+
+    def dependent_members(self) -> list[Member]:
+        """Return the other members if they have a majority now, but none without this node and the stopping ones."""
+        members, connected = self._state().members, set(self._driver.connected)
+        voters = {seat.id for seat in self.seats if seat.role in VOTING}
+        others = [members[each] for each in connected if each in members and members[each].open]
+        staying = [each for each in others if each.info.id in voters and not each.stopping]
+        is_needed = self._driver.replica.me in voters and len(staying) <= len(voters) // 2
+        return others if is_needed and not self.awaited_voters() else []
 
     def missing_voters(self) -> str:
         """Return the probable reason why this node knows no leader."""
