@@ -121,7 +121,7 @@ def play_calls_that_have_left(t: Team) -> None:
 
 
 def play_shared_event(t: Team) -> None:
-    _neighbour(t, on={"event": t.key}, paused=True)
+    _neighbour(t, on={"event": t.key}, paused=True, overlap="forbid")
     _names_no_neighbour(t, request("emitEvent", name=t.key))
     for listener, sender in ((t.home, f"{t.home}-outside"), (f"{t.home}-outside", t.home)):
         event, strict = f"{sender}/{t.name}", {"day": {"choices": ["mon"]}}

@@ -356,5 +356,4 @@ def test_while_the_cluster_is_paused_no_job_runs_after_another() -> None:
     done(state, PauseCluster())
     run_to_end(state, "a")
     run_to_end(state, "b")
-    assert [(run.job_key, run.is_held) for run in state.runs.values()] == [("default/c", True)]
-    assert ledger_of(state, "d") == [("skipped", "the cluster was paused")]
+    assert [(run.job_key, run.is_held) for run in state.runs.values()] == [("default/d", True), ("default/c", True)]

@@ -112,23 +112,23 @@ def test_a_call_passes_on_its_argument_instead_of_the_default():
     assert cluster.after(PutItem("default", "q", b'{"db":"test"}')) == ["prod", "test"]
 
 
-@pytest.mark.parametrize(("start", "db"), [(RunJob(FIRST.key), "prod"), (PutItem("default", "q", b'{"db":"x"}'), None)])
-def test_the_retry_of_a_step_whose_flow_is_gone_gets_defaults_only_if_no_call_began_it(start, db):
+def test_the_retry_of_a_step_whose_flow_is_gone_gets_the_defaults():
     cluster = Cluster(replace(FIRST, trigger=ManualTrigger(), **QUEUE), LATER)
-    cluster.after(start)
+    cluster.after(RunJob(FIRST.key))
     cluster.run_until(MONDAY + HOUR)
     for _ in range(FLOWS_KEPT_PER_JOB + 1):
         cluster.after(RunJob(FIRST.key))
-    assert cluster.after(RunJob(LATER.key, again=next(iter(cluster.dbs))))[-1] == db
+    assert cluster.after(RunJob(LATER.key, again=next(iter(cluster.dbs))))[-1] == "prod"
 
 
-def test_a_call_passes_on_no_default_of_its_job_because_an_argument_may_have_replaced_it():
+def test_a_step_is_not_repeated_with_a_default_in_place_of_the_argument_of_its_call():
     cluster = Cluster(replace(FIRST, trigger=ManualTrigger(), params=(("db", "live"),), **QUEUE), LATER)
-    assert cluster.after(PutItem(*QUEUE["queue"].split("/"), b'{"db": "test"}')) == [None]
+    assert cluster.after(PutItem(*QUEUE["queue"].split("/"), b'{"db": "test"}')) == ["test"]
     cluster.run_until(MONDAY + HOUR)
     for _ in range(FLOWS_KEPT_PER_JOB + 1):
         assert cluster.after(RunJob(FIRST.key))[-1] == "live"
-    assert cluster.after(RunJob(LATER.key, again=next(iter(cluster.dbs))))[-1] is None
+    with pytest.raises(AssertionError, match="given_params_dropped"):
+        cluster.must(RunJob(LATER.key, again=next(iter(cluster.dbs))))
 
 
 def test_a_stale_or_invalid_report_is_refused():

@@ -65,9 +65,9 @@ def test_manual_runs_and_live_runs_continue() -> None:
     assert only_run(state).live_attempt is not None
 
 
-def test_events_are_skipped_with_the_reason() -> None:
+def test_a_step_that_a_schedule_repeats_is_skipped_with_the_reason() -> None:
     state = cluster("a")
-    put(state, "up", trigger=ManualTrigger())
+    put(state, "up")
     put(state, "down", trigger=ManualTrigger(), after=("default/up",))
     done(state, PauseCluster())
     done(state, RunJob("default/up"))
