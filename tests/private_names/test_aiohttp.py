@@ -11,14 +11,16 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from aiohttp import web
+from aiohttp import ClientSession, web
 from aiohttp.http import HttpProcessingError, HttpVersion11, RawRequestMessage
 from aiohttp.typedefs import Handler
 from aiohttp.web_urldispatcher import UrlMappingMatchInfo
 from yarl import URL
 
+from peercron.execution.http_calls.http_connections import OutsideConnector
 from peercron.http_api.server.connection_limits import Connection, Connections
 from peercron.http_api.server.subrequests import InnerRequest
+from tests.execution.http_calls.test_http_connections import AFTER_204, answering
 from tests.private_names.uses import guards, parameters
 
 SUBREQUESTS, PROXIES, LIMITS = (
@@ -232,3 +234,15 @@ async def test_a_header_that_is_too_long_reaches_handle_error_as_this_exception(
         answer = await exchange(lambda: connections.protocol(server), REQUEST.replace(b"node", b"x" * 200))
         connections.close()
     assert b"a header must have at most 100 bytes" in answer
+
+
+@guards(
+    "execution/http_calls/http_connections.py",
+    *("_factory", "_loop", "aiohttp.TCPConnector", "aiohttp.client_proto.ResponseHandler"),
+    *("aiohttp.hdrs.ACCEPT_ENCODING", "aiohttp.http.HttpProcessingError", "aiohttp.http.RawResponseMessage"),
+)
+async def test_a_connector_makes_its_protocols_with_its_factory() -> None:
+    """`tests.execution.http_calls.test_http_connections` has the behaviour of that protocol."""
+    async with answering(AFTER_204) as address, ClientSession(connector=OutsideConnector()) as session:
+        async with session.get(f"http://{address}/") as response:
+            assert response.status == 204

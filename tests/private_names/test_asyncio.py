@@ -135,3 +135,15 @@ def test_a_selector_loop_waits_in_the_selector_that_it_is_given(monkeypatch: pyt
     monkeypatch.setattr(long_turns._Selector, "select", lambda _, timeout=None: timeouts.append(timeout) or [])
     assert long_turns.run_watched(asyncio.sleep(0.001, 7)) == 7
     assert timeouts
+
+
+@guards("execution/job_classes/left_tasks.py", "_log_traceback")
+async def test_a_task_knows_whether_its_exception_was_retrieved() -> None:
+    async def fail() -> None:
+        raise ValueError
+
+    task = asyncio.create_task(fail())
+    await asyncio.wait([task])
+    assert task._log_traceback
+    task.exception()
+    assert not task._log_traceback

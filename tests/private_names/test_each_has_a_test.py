@@ -19,6 +19,7 @@ OF_OTHERS = frozenset(
         Use("contrib/django/task_queue.py", "_alias"),
         Use("embedded/node_for_threads.py", "_thread"),
         Use("jobs/calls.py", "_queue"),
+        Use("jobs/job_class.py", "_cancelled"),
         Use("jobs/job_class.py", "_instance"),
     }
 )

@@ -54,6 +54,7 @@ SPARED = {
         "alert_sender._record_of_rejection: shown_to",
         "alert_sender._record_of_rejection: teams_of_channel",
         "locks._has_team: namespaces",
+        "old_code.members_with_old_code: is_whole",
         "problem_groups._is_step: flow",
         "runs.list_shards: fresh_visible_state",
         "stuck_calls._successor: key",

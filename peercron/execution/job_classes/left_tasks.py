@@ -46,8 +46,8 @@ async def end_left_work() -> bool:
     return not tasks
 
 
-def _other_tasks() -> set[asyncio.Task[Any]]:
-    return asyncio.all_tasks() - {asyncio.current_task()}
+def _other_tasks() -> list[asyncio.Task[Any]]:
+    return [each for each in asyncio.all_tasks() if each is not asyncio.current_task()]
 
 
 def _serves_client(task: asyncio.Task[Any]) -> bool:

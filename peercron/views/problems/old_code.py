@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from peercron.access.sight import sight_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.names import IMPORT_OWNER
@@ -15,6 +16,8 @@ from peercron.views.problems.problem import ListedProblem
 
 def members_with_old_code(state: ClusterState, now_ms: int) -> Iterator[ListedProblem | None]:
     """Yield the problem of each member, and None where the caller can let other tasks run."""
+    if not sight_of(state).is_whole:  # the modules of members belong to no team
+        return
     for member in tuple(state.members.values()):
         for owner, _ in state.node_code.get(member.info.id, ()) if member.open else ():
             yield None

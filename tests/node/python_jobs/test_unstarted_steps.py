@@ -28,11 +28,17 @@ def flow_of(values):
     return with_events(job(name="split")(lambda: {"xs": values}), job(name="ship", **EACH)(lambda x: 1 / x), later)
 
 
-@pytest.mark.parametrize(("values", "count"), [("no list", 1), (["x" * 20_000], 1), ([0], 0), ([1], 0), ([], 0)])
+@pytest.mark.parametrize(("values", "count"), [("no list", 1), ([0], 0), ([1], 0), ([], 0)])
 def test_a_step_that_fails_before_its_parts_is_reported_once(values, count):
     with flow_of(values) as cluster:
         cluster.flow("split")
         assert reports(cluster) == [("default/ship", "failed", "for_each:")] * count
+
+
+def test_a_step_whose_result_is_too_long_is_reported_once():
+    with flow_of(["x" * 20_000]) as cluster:
+        cluster.flow("split")
+        assert [each[:2] for each in reports(cluster)] == [("default/split", "failed")]
 
 
 def test_neither_a_follower_nor_a_node_that_applies_its_log_again_reports():
