@@ -243,6 +243,6 @@ async def test_a_header_that_is_too_long_reaches_handle_error_as_this_exception(
 )
 async def test_a_connector_makes_its_protocols_with_its_factory() -> None:
     """`tests.execution.http_calls.test_http_connections` has the behaviour of that protocol."""
-    async with answering(AFTER_204) as address, ClientSession(connector=OutsideConnector()) as session:
-        async with session.get(f"http://{address}/") as response:
-            assert response.status == 204
+    session = ClientSession(connector=OutsideConnector())
+    async with answering(AFTER_204) as address, session, session.get(f"http://{address}/") as response:
+        assert response.status == 204
