@@ -121,10 +121,10 @@ def test_jobs_take_the_named_users_and_no_others(system, tmp_path):
         host.wait_for("peercron run list --job slow --state timed_out -o name | grep .")
         host.run("! pgrep -fx 'sleep 1001' && ! ls /tmp/loaded")
         assert host.run("find /tmp /var/tmp -maxdepth 1 -name 'peercron-*' -user ann") == ""
-        script = '#!/bin/bash\nexec > >(while read l; do echo "$(date) $l"; done > "$0.log")\nseq 301\n'
+        script = '#!/bin/bash\nexec > >(while read l; do echo "$(date) $l"; done > "$0.log")\nseq 301\necho "$0" >&2\n'
         host.run("peercron job add dump --user ann --script -", script)
-        folder = host.run("peercron job run dump --follow 2>&1").split()[-1]
-        assert host.run(f"wc -l < {folder}/bin/dump.log").strip() == "301"
+        copy = host.run("peercron job run dump --follow 2>&1").split()[-1]
+        assert host.run(f"wc -l < {copy}.log").strip() == "301"
 
         start_long_run(host, "--user ann")
         host.run(f"{INSTALL} --dc fra --stop-wait 1s")

@@ -160,7 +160,7 @@ def test_alerts_pings_and_http_jobs_go_through_a_forward_proxy(tmp_path: Path) -
     authority.cert_pem.write_to_path(ca)
     authority.issue_cert(FAR).private_key_and_cert_chain_pem.write_to_path(pem)
     answer = (
-        f'location /away {{ return 302 http://127.0.0.1:{plain}/near; }} location / {{ return 200 "via $http_via"; }}'
+        f'location /away {{ return 307 http://127.0.0.1:{plain}/near; }} location / {{ return 200 "via $http_via"; }}'
     )
     tls = f"listen 127.0.0.1:{secure} ssl; ssl_certificate {pem}; ssl_certificate_key {pem};"
     far, far_tls = f"http://{FAR}:{plain}", f"https://{FAR}:{secure}"
