@@ -173,7 +173,7 @@ def test_the_jobs_of_modules_have_a_maximum_size(monkeypatch: pytest.MonkeyPatch
     size, shepherd = len(json.dumps(found)), FakeSocket()
     work: Any = {"scan": ["a", "b"], "into": str(tmp_path / "found")}
     socket_: Any = shepherd
-    monkeypatch.setattr(class_process, "_import_jobs", lambda *_: {"document": {}})
+    monkeypatch.setattr(class_process, "_import_jobs", lambda *_, **__: {"document": {}})
     monkeypatch.setattr(class_process, "IMPORT_BYTES_MAX", size)
     class_process._scan(work, socket_)
     assert (json.loads((tmp_path / "found").read_text()), shepherd.messages) == (found, [])
