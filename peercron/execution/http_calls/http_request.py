@@ -190,9 +190,9 @@ async def read_to_end(response: ClientResponse, *consumers: Callable[[bytes], No
         if error is not None and isinstance(error.__cause__, ConnectionResetError | TimeoutError):
             raise ClientPayloadError(str(error))
     except ClientPayloadError as error:
-        raise ClientPayloadError(
-            f"the response (HTTP {response.status}) broke off after {size} bytes: {error}"
-        ) from None
+        # The text of a parser's error begins with the status 400, which the server has not sent.
+        why = getattr(error.__cause__, "message", error)
+        raise ClientPayloadError(f"the response (HTTP {response.status}) broke off after {size} bytes: {why}") from None
 
 
 def _closing_of(response: ClientResponse) -> asyncio.Future[None] | None:

@@ -102,10 +102,11 @@ async def test_a_body_in_brotli_cannot_be_checked(node: Harness, expected: dict)
     [
         (OK + b"Content-Length: 4\r\nContent-Length: 5\r\n\r\ndone.", "Content-Length"),
         (OK + b"Transfer-Encoding: chunked\r\n\r\n4\r\ndone\r\nxyz\r\n", "broke off"),
+        (OK + b"Content-Length: 8\r\nContent-Encoding: gzip\r\n\r\nnot gzip", "content-encoding: gzip"),
         (b"SSH-2.0-OpenSSH\r\n", "status line"),
         (b"HTTP/1.1 200 OK\r\nX: " + b"x" * 300_000, "bytes"),
     ],
-    ids=["two lengths", "a wrong chunk", "no HTTP", "an endless line"],
+    ids=["two lengths", "a wrong chunk", "no gzip", "no HTTP", "an endless line"],
 )
 async def test_an_invalid_answer_has_its_cause_and_no_status_400(node: Harness, answer: bytes, cause: str) -> None:
     async with answering(answer) as address:
