@@ -53,7 +53,6 @@ from peercron.core.row_copies import replace as replace_row
 from peercron.core.validation.params import only_declared
 from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.errors import Refused as RefusedError
-from peercron.formats.jobspec.concurrency_notes import concurrency_warnings
 from peercron.formats.jobspec.declared_pools import contradictions, read_pool, split_pool
 from peercron.formats.jobspec.parse import read_job
 from peercron.jobs import AnyJob, Job, Pool, class_loader, registry
@@ -130,8 +129,6 @@ class LocalCluster:
             raise ConfigError([Problem("", reason) for reason in dict.fromkeys(reasons.values())])
         for name in sorted({job.definition.pool for job in self.state.jobs.values()} - {"", *self.state.pools}):
             log.warning('there is no pool %s, so its runs wait: pass pools=[peercron.Pool("%s", 1)]', name, name)
-        for text in concurrency_warnings(self.state, [read_job(split_pool(table)[0]) for table in tables]):
-            log.warning("%s", text)
         self._planner = Planner(self.state)
         self._loop = VirtualLoop(self._clock)  # created last, so that an error above leaves no loop open
         self._driver = LoopDriver(self._loop)

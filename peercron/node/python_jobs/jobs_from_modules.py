@@ -28,7 +28,6 @@ from peercron.core.names import IMPORT_OWNER
 from peercron.core.queries.nodes.code_versions import code_report, newer_nodes
 from peercron.errors import ConfigError, ProposalError, Refused
 from peercron.execution.interfaces import Executor, ImportedModule
-from peercron.formats.jobspec.concurrency_notes import concurrency_warnings
 from peercron.formats.jobspec.parse import JobsDocument
 from peercron.node.python_jobs.module_documents import (
     ModuleJobs,
@@ -288,7 +287,7 @@ class JobImports:
             log.error("import_failed", extra={"module_name": module, "reason": reason})
         rivals = await self._rivals(found)
         skipped = skipped_jobs(self._cluster.state, jobs.document)
-        for text in warnings_after_import(self._cluster.state, jobs.document, {*skipped, *jobs.kept}):
+        for text in pool_warnings(self._cluster.state, jobs.document, {*skipped, *jobs.kept}):
             log.warning("import_warning", extra={"reason": text})
         for key, reason in skipped.items():
             if key in rivals.clashes:
@@ -350,12 +349,6 @@ class JobImports:
                 await asyncio.sleep(PAUSE_S)
             else:
                 return
-
-
-def warnings_after_import(state: ClusterState, document: JobsDocument, skipped: Collection[str]) -> list[str]:
-    """Return the sentences about the pools and the concurrency of the jobs that an import has applied."""
-    applied = [spec for spec in document.specs if spec.key not in skipped]
-    return [*pool_warnings(state, document, skipped), *concurrency_warnings(state, applied)]
 
 
 def _log_warnings(found: Sequence[ImportedModule], exists: Callable[[str], bool]) -> None:

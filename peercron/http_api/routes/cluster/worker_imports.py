@@ -31,8 +31,8 @@ from peercron.node.python_jobs.jobs_from_modules import (
     import_command,
     module_of,
     skipped_jobs,
-    warnings_after_import,
 )
+from peercron.node.python_jobs.pools_from_modules import pool_warnings
 from peercron.system.cooperative_iteration import filter_cooperatively
 from peercron.views.problems.old_code import outdated_text
 
@@ -94,7 +94,7 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     )
     changed = int((await commit(request, command)).value or 0) if command is not None else 0
     answer: api.Imported = {"changed": changed, "skipped": _skipped(state, document, group, others, obstacles)}
-    if (warnings := warnings_after_import(await fresh_state(request), document, skipped)) or document.resources:
+    if (warnings := list(pool_warnings(await fresh_state(request), document, skipped))) or document.resources:
         answer["warnings"] = warnings
     return answer
 
