@@ -26,7 +26,7 @@ SEED_PAUSE_S: Final = 1.0
 
 async def apply_seed(api: NodeApi, file: Path) -> None:
     """Apply the file if the cluster has no jobs. The check and the change are one atomic command."""
-    command, logged = seed_command(file, lambda note: log.warning("seed_note", extra={"note": note})), ""
+    command, logged = seed_command(file), ""
     while True:
         try:
             await api.propose(command, SEED_TIMEOUT_S)

@@ -36,7 +36,6 @@ from peercron.core.schedule.slots import depends_on_uid, latest_slots, next_slot
 from peercron.doctor.cluster.alerts import notes_on_channels
 from peercron.doctor.cluster.namespaces import notes_on_hosts
 from peercron.formats.api.jobs_toml import Preview
-from peercron.formats.jobspec.definition_notes import keys_without_effect, probable_mistakes
 from peercron.formats.jobspec.schedules.in_words import schedule_in_words
 from peercron.previews.inheritance_preview import Inheritance
 from peercron.previews.join_preview import notes_on_join
@@ -153,7 +152,6 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     trigger, task = definition.trigger, definition.task
     yield from notes_on_hosts(state, definition)
     yield from notes_on_channels(state, definition)
-    yield from probable_mistakes(definition)
     if isinstance(task, ApplicationTask):
         yield from notes_on_obstacles(state, definition, now_ms)
         return
@@ -176,7 +174,6 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
 def notes_on_obstacles(state: ClusterState, definition: Definition, now_ms: int) -> Iterator[str]:
     """Yield the notes on what keeps a key from its effect, such as a missing pool. Unchanged jobs get them too."""
     yield from _notes_on_channels(state, definition)
-    yield from keys_without_effect(definition)
     if isinstance(definition.task, ApplicationTask):
         return
     if trouble := calendar_trouble(state, Job("", definition, 0, 0, 0), now_ms):

@@ -61,7 +61,6 @@ def open_files(paths: Sequence[str], options: Options) -> FileSet:
     files = open_file_set(paths)
     for message in files.skipped if options.for_people else ():
         print_line(f"skipped {message}", err=True)
-    note_likely_slips((file.name, file.text) for file in files.files)
     return files
 
 
@@ -139,7 +138,7 @@ def apply(paths: tuple[str, ...], prune: bool, take_over: bool, dry_run: bool) -
             answer: Applied = {"changed": 0, "changes": planned["changes"], "notes": planned.get("notes", [])}
         else:
             answer = apply_changes(options, document, prune=prune, take_over=take_over)
-    _print_answer(options, files, answer)
+    print_changes(options, answer["changes"], answer.get("notes", ()))
     changed = _counts(answer["changes"], "to {}" if dry_run else "{}d")
     if answer.get("repeated"):
         changed = f"{counted(answer['changed'], 'job')} (the first answer was lost)"
@@ -159,22 +158,12 @@ def plan(paths: tuple[str, ...], prune: bool, take_over: bool, detailed_exitcode
     document = files.document_to_send(prune=prune)
     with located_problems(files, options):
         answer = plan_changes(options, document, prune=prune, take_over=take_over)
-    _print_answer(options, files, answer)
+    print_changes(options, answer["changes"], answer.get("notes", ()))
     counts = _counts(answer["changes"], "to {}")
     command = "peercron apply" + "".join(f" -f {shlex.quote(path)}" for path in paths) + " --prune" * prune
     command += " --take-over" * take_over
     print_message(options, f"plan: {counts}.   Apply with: {command}" if counts else "no change")
     return CHANGES if counts and detailed_exitcode else OK
-
-
-def _print_answer(options: Options, files: FileSet, answer: Plan | Applied) -> None:
-    """Print a node's answer. The node has not seen the [defaults] of several files, so add the notes on them."""
-    on_defaults = files.notes_on_defaults()
-    for change in answer["changes"]:
-        if notes := on_defaults.pop(change["job"], ()):
-            change["notes"] = [*change.get("notes", ()), *notes]
-    without_row = [f"{short_name(key)}: {note}" for key, notes in on_defaults.items() for note in notes]
-    print_changes(options, answer["changes"], [*without_row, *answer.get("notes", ())])
 
 
 def print_changes(options: Options, changes: Sequence[Change], notes: Sequence[str] = ()) -> None:

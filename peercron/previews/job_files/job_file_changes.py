@@ -20,7 +20,6 @@ from peercron.core.queries.jobs.revisions import waiting_on_own_revision
 from peercron.core.queries.jobs.statuses import is_exported_as_paused_by_hand, pause_after, pause_after_file, pause_of
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api import jobs_toml as api
-from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
 from peercron.formats.jobspec.hidden_values import hidden_pair
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec
 from peercron.formats.jobspec.render import render_job
@@ -67,7 +66,12 @@ async def _notes_on_renames(
 
 
 async def job_changes(
-    author: Author, state: ClusterState, document: JobsDocument, owned: list[Job], command: ApplyJobs
+    author: Author,
+    state: ClusterState,
+    document: JobsDocument,
+    owned: list[Job],
+    command: ApplyJobs,
+    job_notes: dict[str, str],
 ) -> list[api.Change]:
     """Return how the file changes each job. An unchanged job gets only the notes on keys that have no effect."""
     specs, now_ms = {spec.key: spec for spec in document.specs}, author.clock.wall_ms()
@@ -91,8 +95,9 @@ async def job_changes(
             note_waiting_runs(state, find(state, change["job"]), specs[change["job"]], change)
     former_owners = owners_of_deleted_jobs(state, now_ms)
     async for change in iterate_cooperatively(changes):
-        if (spec := specs.get(change["job"])) is not None:
-            _add_notes(change, spec.notes)
+        spec = specs.get(change["job"])
+        if note := job_notes.get(change["job"]):
+            _add_notes(change, [note])
         if (
             spec is not None
             and command.is_file
@@ -155,13 +160,11 @@ def _add_notes(change: api.Change, notes: Iterable[str]) -> None:
 async def _note_defaults(
     author: Author, state: ClusterState, document: JobsDocument, changes: list[api.Change]
 ) -> None:
-    """Add the notes on inherited params and on the default concurrency. Unchanged jobs get them too."""
+    """Add the notes on inherited params. Unchanged jobs get them too."""
     planned = {spec.key: spec.definition for spec in document.specs}
-    on_concurrency = notes_on_concurrency(_SeenState(author, state, document).now(), document.specs)
     inheritance = Inheritance(visible_state(state, author.rights), planned)
     async for change in iterate_cooperatively(each for each in changes if each["job"] in planned):
-        key = change["job"]
-        _add_notes(change, [*inheritance.notes(planned[key]), *filter(None, [on_concurrency.get(key)])])
+        _add_notes(change, inheritance.notes(planned[change["job"]]))
 
 
 async def notes_of_lost_answer(

@@ -42,6 +42,8 @@ class FittedFile(NamedTuple):
     command: ApplyJobs
     #: The notes on what is not in the file.
     notes: list[str]
+    #: The notes on the owners of the file's jobs, by key.
+    job_notes: dict[str, str]
 
 
 async def fitted_to_owners(author: Author, document: JobsDocument, command: ApplyJobs) -> FittedFile:
@@ -66,23 +68,20 @@ async def fitted_to_owners(author: Author, document: JobsDocument, command: Appl
         async for problem in iterate_cooperatively(owner_conflicts(author.node.state, command)):
             if problem:
                 raise Refused("conflict", words(problem))
-    if found.staying or found.reverted:
-        specs = await list_cooperatively(_noted(spec, found) for spec in document.specs)
+    if found.staying:
+        specs = await list_cooperatively(_with_owner(spec, found.staying.get(spec.key)) for spec in document.specs)
         document, command = replace(document, specs=tuple(specs)), _without_jobs(command, found.staying)
     absent = await absent_jobs(state, jobs, document, command, owners=owners, before=before, elsewhere=elsewhere)
     if command.is_file:
         links = await next_links(near, document, owners, before)
         command = row_copies.replace(command, linked_owners=links, released=absent.released[:RELEASED_JOBS_MAX])
-    return FittedFile(document, command, absent.notes)
+    job_notes = {key: note_on_staying(owner) for key, owner in found.staying.items()}
+    job_notes |= {key: note_on_revert(owner) for key, owner in found.reverted.items()}
+    return FittedFile(document, command, absent.notes, job_notes)
 
 
-def _noted(spec: JobSpec, found: Handovers) -> JobSpec:
-    if owner := found.staying.get(spec.key):
-        definition = row_copies.replace(spec.definition, owner=owner)
-        return replace(spec, definition=definition, notes=(note_on_staying(owner), *spec.notes))
-    if owner := found.reverted.get(spec.key):
-        return replace(spec, notes=(note_on_revert(owner), *spec.notes))
-    return spec
+def _with_owner(spec: JobSpec, owner: str | None) -> JobSpec:
+    return replace(spec, definition=row_copies.replace(spec.definition, owner=owner)) if owner else spec
 
 
 def _without_jobs(command: ApplyJobs, keys: dict[str, str]) -> ApplyJobs:

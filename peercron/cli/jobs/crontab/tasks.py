@@ -9,7 +9,6 @@ from typing import Any
 
 from peercron.cli.jobs.crontab.entries import Entry
 from peercron.system.shell.piped_input import command_with_input, script_with_input
-from peercron.system.shell.remote_commands import note_on_remote_work
 from peercron.system.shell.words import SH_LIKE
 
 DEFAULT_SHELL = "/bin/sh"
@@ -62,6 +61,4 @@ def _remarks(entry: Entry) -> tuple[str, ...]:
         remarks.append(f"{character} is an ordinary character for the shell, not a quote, dash or blank")
     if len(entry.command.encode("utf-8", "surrogatepass")) > _BYTES_MAX:
         remarks.append(f"Debian's cron refuses commands of more than {_BYTES_MAX} bytes")
-    if note := note_on_remote_work(entry.command_and_input[0]):
-        remarks.append(note)
     return tuple(remarks)

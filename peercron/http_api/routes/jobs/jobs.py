@@ -38,7 +38,6 @@ from peercron.formats.api import jobs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.parameters import instant_ms
 from peercron.formats.api.runs import RunList, StartedRun
-from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
 from peercron.formats.jobspec.hidden_values import hidden
 from peercron.formats.jobspec.params import as_patch, read_params, with_declarations_apart
 from peercron.formats.jobspec.parse import JobSpec, read_job
@@ -50,7 +49,7 @@ from peercron.http_api.auth.rights import rights_of
 from peercron.http_api.auth.visible_node import check_readable, fresh_visible_state, visible_node
 from peercron.http_api.endpoints import Reply, serves
 from peercron.http_api.interfaces import CLOCK, node_of
-from peercron.http_api.parsing.job_bodies import json_or_toml, notes_on_text, only_job
+from peercron.http_api.parsing.job_bodies import json_or_toml, only_job
 from peercron.http_api.parsing.json_bodies import json_body
 from peercron.http_api.parsing.preconditions import expected_revision, revision_to_delete
 from peercron.http_api.parsing.request_parameters import (
@@ -323,7 +322,7 @@ async def _put_job(
     if uid == f"{done.index:x}":  # an earlier try of this request has created the job
         status = 201
     reply = await _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
-    if notes := [*notes, *notes_on_concurrency(visible_node(request).state, [spec]).values(), *spec.notes]:
+    if notes:
         reply.body["notes"] = [*notes, *reply.body.get("notes", ())]
     return reply
 
@@ -356,11 +355,9 @@ async def _saved_job(
     )
     if "in_words" in about:
         view["in_words"] = about["in_words"]
-    etag = revision_etag(job.revision)  # the job may change during the wait
-    slips = (await notes_on_text(request)).get(0, ())
+    etag = revision_etag(job.revision)
     if notes := [
         *more_notes,
-        *slips,
         *about.get("notes", ()),
         *notes_on_user(job.definition, node_of(request).status()),
     ]:

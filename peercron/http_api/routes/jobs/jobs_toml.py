@@ -26,14 +26,13 @@ from peercron.core.reasons import words
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import jobs_toml as api
 from peercron.formats.jobspec.commands import apply_command
-from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec, document_steps
 from peercron.http_api.auth.definition_access import authorize_definition, authorize_file
 from peercron.http_api.auth.rights import lacks, require, rights_of
 from peercron.http_api.auth.visible_node import visible_node
 from peercron.http_api.endpoints import serves
 from peercron.http_api.interfaces import CLOCK, node_of
-from peercron.http_api.parsing.job_bodies import json_or_toml, notes_on_text, only_job
+from peercron.http_api.parsing.job_bodies import json_or_toml, only_job
 from peercron.http_api.parsing.newer_keys import refuse_newer_keys, spec_for_level
 from peercron.http_api.parsing.request_parameters import (
     fresh_state,
@@ -86,7 +85,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     command = await authorize_file(request, state, rights, command)
     refuse_newer_keys(state, command)
     owned = await _owned_jobs(state, command)
-    document, command, notes = await fitted_to_owners(_author(request), document, command)
+    document, command, notes, job_notes = await fitted_to_owners(_author(request), document, command)
     await asyncio.sleep(0)
     current = (state.jobs[job.uid] for job in owned if job.uid in state.jobs)
     checks = checks_of_file(state, command, current, checked=True)
@@ -96,7 +95,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     if detail := objection(state, command):
         raise Refused("unsupported", with_missing_members(state, words(detail)))
     await asyncio.sleep(0)
-    answer: api.Plan = {"changes": await job_changes(_author(request), state, document, owned, command)}
+    answer: api.Plan = {"changes": await job_changes(_author(request), state, document, owned, command, job_notes)}
     if document.resources or kept:
         answer["resource_changes"] = await resource_changes(_author(request), state, document.resources, command) + kept
     return answer | {"notes": notes} if notes else answer
@@ -131,12 +130,11 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     hides = job is not None and rights_of(request).hides_values(job.definition.namespace)
     detailed.update(await draft_details(state, spec, job, now_ms, query.timezone, hides_values=hides))
     note_waiting_runs(state, job, spec, change)
-    on_concurrency = notes_on_concurrency(visible_node(request).state, [spec]).values()
-    if more := [*on_concurrency, *notes_on_user(spec.definition, node_of(request).status()), *spec.notes]:
+    if more := list(notes_on_user(spec.definition, node_of(request).status())):
         change["notes"] = [*change.get("notes", ()), *more]
     on_return = as_new_job(state, spec, now_ms)[1] if job is None and spec.key not in state.job_uids else []
-    if notes := [*(await notes_on_text(request)).get(0, ()), *on_return]:
-        change["notes"] = [*notes, *change.get("notes", ())]
+    if on_return:
+        change["notes"] = [*on_return, *change.get("notes", ())]
     return change
 
 
@@ -157,8 +155,8 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     _authorize_resources(request, command.resources)
     refuse_newer_keys(state, command)
     owned = await _owned_jobs(state, command)
-    document, command, notes = await fitted_to_owners(_author(request), document, command)
-    changes = await job_changes(_author(request), state, document, owned, command)
+    document, command, notes, job_notes = await fitted_to_owners(_author(request), document, command)
+    changes = await job_changes(_author(request), state, document, owned, command, job_notes)
     of_resources = await resource_changes(_author(request), state, document.resources, command) + kept
     planned_index = node_of(request).state.index
     done = await commit_job_file(request, command)
@@ -178,12 +176,6 @@ async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
     body = await json_or_toml(request)
     more_owners = _read_owners(body.get("more_owners", [])) if isinstance(body, dict) else ()
     document = replace(await _read_cooperatively(own_document(request, body)), more_owners=more_owners)
-    if notes := await notes_on_text(request):
-        noted = [
-            replace(spec, notes=(*spec.notes, *notes[n])) if n in notes else spec
-            for n, spec in enumerate(document.specs)
-        ]
-        document = replace(document, specs=tuple(noted))
     if prune and not document.owner:
         # Without an owner, pruning would delete jobs that other people created by hand.
         rule = "required with prune, which deletes the jobs of this owner that are not in the file"
@@ -238,10 +230,7 @@ def _with_own_task(state: ClusterState, spec: JobSpec) -> JobSpec:
         return spec
     if job.definition.description.strip() == spec.definition.description:  # a file cannot have the blanks around it
         spec = replace(spec, definition=replace(spec.definition, description=job.definition.description))
-    if job.definition.task == spec.definition.task:
-        return spec
-    note = "application: the job keeps what its application has declared; delete it first to take that of the file"
-    return replace(spec, definition=replace(spec.definition, task=job.definition.task), notes=(*spec.notes, note))
+    return replace(spec, definition=replace(spec.definition, task=job.definition.task))
 
 
 async def _read_cooperatively(body: object) -> JobsDocument:
