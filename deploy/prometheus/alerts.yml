@@ -130,8 +130,9 @@ groups:
           summary: "Slots were missed: {{ $labels.reason }}."
           action: Find them with peercron job runs, and run them with peercron job backfill.
 
-      - alert: PeercronJobFails
-        expr: max by (job, namespace, job_name) (increase(peercron_runs_finished_total{outcome=~"failed|timed_out|lost"}[1h])) > 2
+      - alert: PeercronJobFails # increase() extrapolates: two failures give just over 2, and more in a new series
+        expr: max by (job, namespace, job_name) (increase(peercron_runs_finished_total{outcome=~"failed|timed_out|lost"}[1h])) > 2.5
+        for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.job_name }} failed more than twice in the last hour."

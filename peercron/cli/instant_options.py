@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from peercron.cli.options import Command, options_of
+from peercron.cli.options import Command, Options, options_of
 from peercron.clock import SystemClock
 from peercron.units import format_instant, instant_ms
 
@@ -89,3 +89,11 @@ def now() -> datetime:
 def instant_text(at: datetime) -> str:
     """Return an instant as RFC 3339 in UTC."""
     return format_instant(instant_ms(at))
+
+
+def zone_to_store(options: Options) -> str:
+    """Return the name of this machine's time zone, or "" for UTC. Raises UsageError if the zone has no name."""
+    zone = options.zone
+    if zone.rules is None:
+        raise click.UsageError(f"this machine's time zone ({zone.name}) has no name like Europe/Berlin; give --tz")
+    return "" if zone.name == "UTC" else zone.name

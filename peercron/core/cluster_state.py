@@ -494,7 +494,7 @@ class ClusterState:
             self.event_log.add(self.index, self.now_ms, kind, what, name, facts)
             self.notify("event", "", "")
         if self.statistics is not None:
-            self.statistics.count_event(self.now_ms, kind, what, name, facts)
+            self.statistics.count_event(kind, what, name, facts)
         if self.unwritten is not None and kind in INCIDENT_KINDS:
             self.unwritten.append(Incident(self.now_ms, kind, what, name))
 

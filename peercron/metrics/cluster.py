@@ -18,6 +18,7 @@ from peercron.core.model.alerts import OUTAGES, ProblemKind
 from peercron.core.model.event_statistics import ENDS, REASON_LABELS, WITHOUT_RUN, Statistics
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.message_queues import Queue, oldest_ms
+from peercron.core.queries.alerts.streaks import last_success_ms
 from peercron.core.queries.nodes.late_founders import joined_members, real_problems
 from peercron.core.queries.pools.capacity import pool_use
 from peercron.core.queries.queues.item_runs import queue_index
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 QUEUES_SHOWN_MAX: Final = 100
 OTHER: Final = ("", "other")
 POOLS_SHOWN_MAX: Final = 100
+SUCCESSES_SHOWN_MAX: Final = 1_000
 #: A queue that was not used since the node started has no index, so counting its in-flight items means scanning it.
 #: Only queues with at most this many items are scanned. Larger ones have no in-flight sample until they are used.
 ITEMS_COUNTED_MAX: Final = 1_000
@@ -49,6 +51,7 @@ def cluster_metrics(state: ClusterState, statistics: Statistics, now_ms: int) ->
     yield from _jobs(state, statistics)
     yield _problems(state)
     yield from _runs(state, statistics)
+    yield _last_successes(state, statistics)
     yield _repeated_runs(statistics)
     yield from worker_metrics(state)
     yield from _queues(state, statistics, now_ms)
@@ -105,12 +108,6 @@ def _runs(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
         ("namespace", "job_name", "outcome"),
         ended,
     )
-    yield gauges(
-        "peercron_job_last_success_timestamp_seconds",
-        "Unix time of the job's last success. Only for jobs with their own series in peercron_runs_finished_total.",
-        ("namespace", "job_name"),
-        {job: at_ms / MS_PER_S for job, at_ms in statistics.succeeded_ms.items()},
-    )
     yield gauge("peercron_runs_alive", "Runs and shards that have not ended.", len(state.runs))
     yield gauge(
         "peercron_runs_waiting", "Runs that wait for a node, a pool, a lock or the end of a delay.", len(state.unplaced)
@@ -142,6 +139,21 @@ def _runs(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
         "Time from the start of an attempt to its end.",
         statistics.duration_ms,
         per_s=MS_PER_S,
+    )
+
+
+def _last_successes(state: ClusterState, statistics: Statistics) -> Metric:
+    counted = [state.jobs[uid] for label in statistics.runs if (uid := state.job_uids.get("/".join(label)))]
+    return gauges(
+        "peercron_job_last_success_timestamp_seconds",
+        "Unix time of the job's last success, or 0 if its slots have had none. Only for the first "
+        f"{SUCCESSES_SHOWN_MAX:,} jobs, and those with their own series in peercron_runs_finished_total.",
+        ("namespace", "job_name"),
+        {
+            (job.definition.namespace, job.definition.name): last_success_ms(state, job) / MS_PER_S
+            for job in (*islice(state.jobs.values(), SUCCESSES_SHOWN_MAX), *counted)
+            if job.uid in state.ledger
+        },
     )
 
 

@@ -47,6 +47,26 @@ tests:
     alert_rule_test:
       - {eval_time: 8m, alertname: PeercronDeadLetters, exp_alerts: []}
 
+  - name: a job that fails twice causes no alert, also in a new series, and one that fails three times does
+    interval: 17s # as in practice, samples miss the ends of the range
+    input_series:
+      - series: peercron_runs_finished_total{job="peercron", namespace="default", job_name="twice", outcome="failed"}
+        values: 5x300 6x8 7x100
+      - series: peercron_runs_finished_total{job="peercron", namespace="default", job_name="new", outcome="failed"}
+        values: _x300 0 2x100
+      - series: peercron_runs_finished_total{job="peercron", namespace="default", job_name="thrice", outcome="failed"}
+        values: 5x300 6x8 7x40 8x60
+    alert_rule_test:
+      - {eval_time: 85m30s, alertname: PeercronJobFails, exp_alerts: []}
+      - {eval_time: 95m, alertname: PeercronJobFails, exp_alerts: []}
+      - eval_time: 106m
+        alertname: PeercronJobFails
+        exp_alerts:
+          - exp_labels: {severity: warning, job: peercron, namespace: default, job_name: thrice}
+            exp_annotations:
+              summary: "default/thrice failed more than twice in the last hour."
+              action: Read its output with peercron job logs.
+
   - name: runs that start late
     interval: 15s
     input_series:

@@ -10,6 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families as prometheu
 from peercron.core.command_result import Done
 from peercron.core.commands.leases import OpenClient
 from peercron.core.commands.message_queues import PutItem
+from peercron.core.model.event_statistics import Statistics
 from peercron.metrics import cluster
 from peercron.system.telemetry.counters import Gauges
 from tests.http_api.conftest import NOW_MS, Site, StartSite
@@ -77,6 +78,30 @@ async def test_jobs_and_runs_are_counted(site: Site) -> None:
     await site.node.finish_attempt(again["id"])
     last = {"namespace": "default", "job_name": "a"}
     assert await value(site, "peercron_job_last_success_timestamp_seconds", **last) == NOW_MS / 1_000
+
+
+async def last_successes(site: Site) -> dict[str, float]:
+    samples = (await scraped(site))["peercron_job_last_success_timestamp_seconds"].samples
+    return {sample.labels["job_name"]: sample.value for sample in samples}
+
+
+async def test_the_last_success_outlasts_a_restart_and_is_0_if_no_run_has_succeeded(site: Site) -> None:
+    for name, exit_codes in (("good", [0]), ("broken", [0, 1]), ("bad", [1]), ("new", [])):
+        await site.put_job(name)
+        for exit_code in exit_codes:
+            await site.node.finish_attempt((await site.run_job(name))["id"], exit_code=exit_code)
+    site.node.state.statistics = Statistics()
+    assert await last_successes(site) == {"good": NOW_MS / 1_000, "broken": NOW_MS / 1_000, "bad": 0}
+
+
+async def test_beyond_its_limit_the_last_success_is_only_for_counted_jobs(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(cluster, "SUCCESSES_SHOWN_MAX", 1)
+    for name in "abc":
+        await site.put_job(name)
+        await site.node.finish_attempt((await site.run_job(name))["id"])
+    site.node.state.statistics = Statistics()
+    await site.node.finish_attempt((await site.run_job("c"))["id"])
+    assert set(await last_successes(site)) == {"a", "c"}
 
 
 async def test_queues_have_a_size_and_the_age_of_their_oldest_item(site: Site) -> None:

@@ -9,17 +9,15 @@ import click
 
 from peercron.cli.administration.completion import complete_channel, complete_group, named
 from peercron.cli.errors import Conflict
-from peercron.cli.instant_options import Time
+from peercron.cli.instant_options import Time, zone_to_store
 from peercron.cli.jobs.jobs_toml import print_notes, rows_have_notes
 from peercron.cli.jobs.older_nodes import upgrade_advice
 from peercron.cli.jobs.scripts import script_option
 from peercron.cli.options import PATH, Options, common, name_and_value, options_of
 from peercron.cli.output import in_zone, instant_in_words, print_message, print_record
-from peercron.clock import SystemClock
 from peercron.core.names import is_valid_name
 from peercron.errors import Refused
 from peercron.formats.api import routes
-from peercron.system.host.timezone import zone_of_host
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs import JobView, Slot
@@ -90,7 +88,7 @@ class _CommonOptionsFirst(click.Command):
     "--tz",
     "timezone",
     metavar="ZONE",
-    help="Time zone of the schedule, and of local times.  [default: UTC; for --at, that of this machine]",
+    help="Time zone of the schedule, and of local times.  [default: that of this machine]",
 )
 @click.option("--shell", metavar="TEXT", help="Run this line with /bin/sh, instead of CMD.")
 @script_option
@@ -203,7 +201,8 @@ class _CommonOptionsFirst(click.Command):
     multiple=True,
     metavar="CHANNEL",
     shell_complete=complete_channel,
-    help="Tell this channel of the job's problems. Repeatable.",
+    help="Tell this channel of the job's problems. Repeatable. With '', tell none.  "
+    "[default: the channels of the team, or else of the cluster]",
 )
 @click.option("--description", metavar="TEXT", help="What the job is for.")
 @click.option("--tag", "tags", multiple=True, metavar="TAG", help="Tag by which jobs can be selected. Repeatable.")
@@ -247,7 +246,7 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     slots = options.get(routes.LIST_NEXT_SLOTS.of(row["key"]), n=SLOTS_SEARCHED)
     if "in_words" in row:
         print_message(options, f"runs {in_zone(row['in_words'])}")
-    print_notes(options, "note: ", [*_note_on_utc(definition, row), *row.get("notes", ())])
+    print_notes(options, "note: ", row.get("notes", ()))
     # In mode slice with on_absent = "skip", only the nodes' own clocks start runs. So `job run` is not possible.
     by_hand = row.get("mode") != "slice" or row.get("on_absent", "skip") != "skip"
     try_it, turns = (
@@ -259,15 +258,6 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     else:
         next_run = _next_run(slots["next"], options)
     print_message(options, f"{next_run}{try_it if by_hand else turns}")
-
-
-def _note_on_utc(definition: dict[str, Any], row: JobView) -> list[str]:
-    """Return a note if the user has named no time zone, and may have meant that of this host."""
-    from peercron.cli.jobs.zone_note import note_on_utc
-
-    if "schedule" not in row or "timezone" in row or "timezone" in definition:
-        return []
-    return [*filter(None, [note_on_utc(row["schedule"], zone_of_host(), SystemClock().wall_ms())])]
 
 
 def _note_missing_jobs(options: Options, definition: dict[str, Any], error: Refused) -> None:
@@ -293,11 +283,13 @@ def _next_run(slots: Sequence[Slot], options: Options) -> str:
 
 
 def _instants(options: Options, given: dict[str, Any]) -> dict[str, str]:
-    """Choose the time zone of the command, and return the instants of its options."""
+    """Choose the time zone of the command, and return it with the instants of its options."""
     from peercron.core.schedule.zones import zone_in_any_case
 
-    if given["timezone"] or not given["at"]:
-        options.use_zone(zone_in_any_case(given["timezone"] or "UTC"))
+    if given["timezone"]:
+        options.use_zone(zone_in_any_case(given["timezone"]))
+    elif given["schedule"] or ((given["every"] or given["at"]) and options.zone.rules is not None):
+        given["timezone"] = zone_to_store(options)
     firsts = {key: given[key].first(options.zone) for key in ("at", "not_before") if given[key]}
     return firsts | ({"not_after": given["not_after"].last(options.zone)} if given["not_after"] else {})
 
@@ -317,6 +309,7 @@ def _definition(name: str, words: tuple[str, ...], given: dict[str, Any]) -> dic
     given["params"] = dict(name_and_value(text, "--param") for text in given["params"])
     given["schedule"] = "; ".join(given["schedule"])
     table |= {key: list(value) if isinstance(value, tuple) else value for key, value in _given(given).items()}
+    table |= {"notify": []} if given["notify"] == [""] else {}
     table |= {"after": [each.strip() for each in given["after"].split(",")]} if given["after"] else {}
     table |= {"command": list(words)} if words else {}
     table |= {"http": {"url": url}} if url else {}

@@ -10,9 +10,15 @@ from peercron.core.row_copies import replace
 
 
 def definition_for_level(definition: Definition, level: int) -> Definition:
-    """Return the definition as a cluster at this level stores it. Below `rules.WAITING_WORK`, every `forbid` skips."""
-    is_too_new = definition.is_forbid_explicit and level not in rules.WAITING_WORK
-    return replace(definition, is_forbid_explicit=False) if is_too_new else definition
+    """Return the definition as a cluster at this level stores it.
+
+    Below level 8, every `forbid` skips, and every job without channels is quiet.
+    """
+    if definition.is_forbid_explicit and level not in rules.WAITING_WORK:
+        definition = replace(definition, is_forbid_explicit=False)
+    if definition.notify.is_quiet and level not in rules.DEFAULT_CHANNELS:
+        definition = replace(definition, notify=replace(definition.notify, is_quiet=False))
+    return definition
 
 
 def command_for_level(command: Command, level: int) -> Command:

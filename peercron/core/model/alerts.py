@@ -85,7 +85,7 @@ class ProblemKind(StrEnum):
 
 #: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.
 OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING, ProblemKind.TIME_AHEAD})
-#: Problems whose subject is a job. Notices of them go to the channels in the job's `notify`. Notices of all other
+#: Problems whose subject is a job. Notices of them go to `channels_of_job`. Notices of all other
 #: problems go to the channels of the cluster, and of the teams whose queue or workers have the problem.
 OF_JOBS: Final = frozenset(kind for kind in ProblemKind if KINDS[kind].subject == "job")
 #: Problems whose subject is a node. Each node reports its own problems, unless the leader does.

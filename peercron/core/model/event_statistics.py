@@ -81,8 +81,6 @@ class Statistics:
         #: (namespace, job) -> outcome -> number of runs. At most COUNTED_JOBS_MAX jobs have an entry. The runs of all
         #: further jobs are counted together as OTHER.
         self.runs: dict[tuple[str, str], Counter[str]] = {}
-        #: (namespace, job) -> when a run last succeeded. Jobs that count as OTHER have no entry.
-        self.succeeded_ms: dict[tuple[str, str], int] = {}
         #: Origin of a run -> number of runs. The origin is "schedule", "event" or "hand" (started manually).
         self.created: Counter[str] = Counter()
         #: (skipped or missed, label of the reason) -> number of slots.
@@ -109,10 +107,10 @@ class Statistics:
         self.paused = {job.key: None for job in jobs if job.paused}
         self.leases = Counter(lease.kind.value for lease in leases)
 
-    def count_event(self, at_ms: int, kind: str, what: str, name: str, facts: Mapping[str, str | int]) -> None:
+    def count_event(self, kind: str, what: str, name: str, facts: Mapping[str, str | int]) -> None:
         self.events[kind, what] += 1
         if kind == "run" and what in _COUNTED_STEPS:
-            self._run(at_ms, what, name, facts)
+            self._run(what, name, facts)
         elif kind == "job":
             self._job(what, name)
 
@@ -134,7 +132,7 @@ class Statistics:
         """Count a lease that has begun (`more` = 1) or ended (`more` = -1)."""
         self.leases[lease.kind.value] += more
 
-    def _run(self, at_ms: int, what: str, name: str, facts: Mapping[str, str | int]) -> None:
+    def _run(self, what: str, name: str, facts: Mapping[str, str | int]) -> None:
         if "#" in str(facts["run"]):
             return  # count the whole run, not its shards
         if what in WITHOUT_RUN:
@@ -144,8 +142,6 @@ class Statistics:
             if job not in self.runs:
                 self.runs[job] = Counter()
             self.runs[job][what] += 1
-            if what == "succeeded" and job != OTHER:
-                self.succeeded_ms[job] = at_ms
         elif what == "created":
             self.created[str(facts["by"]) if facts["by"] in ("hand", "schedule") else "event"] += 1
 
@@ -155,9 +151,7 @@ class Statistics:
         elif what in ("resumed", "deleted"):
             self.paused.pop(name, None)
         if what == "deleted":
-            job = _split(name)
-            self.runs.pop(job, None)  # to make room for the statistics of another job
-            self.succeeded_ms.pop(job, None)
+            self.runs.pop(_split(name), None)  # to make room for the statistics of another job
 
     def _job_label(self, name: str) -> tuple[str, str]:
         """Return the label under which the runs of a job are counted."""

@@ -156,12 +156,14 @@ class FlowPolicy:
 class Notify:
     """The channels that get notices of the job's problems, and when the notices are sent."""
 
-    #: Names of channels. Empty: no notices are sent.
+    #: Names of channels. Empty: those of the job's team or of the cluster; see `channels_of_job`.
     to: tuple[str, ...] = ()
     #: How many runs must fail in a row before people get a notice of the failures.
     after: int = 1
     #: Time between two reminders while a problem is open. 0: there are no reminders.
     remind_ms: int = 0
+    #: Whether `to` was written as an empty list, so that no channel gets notices.
+    is_quiet: bool = since(8, default=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -585,19 +585,19 @@ class NotifyTable(Table):
     """Alerts about the job: the channels, how many failures in a row cause an alert, and how often to remind."""
 
     to: Annotated[
-        tuple[str, ...],
+        tuple[str, ...] | None,
         Key(
             "[channels](../alerts.md#set-up-a-channel) that get alerts about the job; the short form is `notify ="
-            ' ["ops"]`',
+            ' ["ops"]`, and `notify = []` is quiet',
             example='["ops"]',
+            default_text="those of the team, or else of the cluster",
         ),
-    ] = ()
+    ] = None
     after: Annotated[
         int,
         Key(
             "how often in a row a problem must happen before an alert is sent",
             example="3",
-            beside=('to = ["ops"]',),
             within_team=True,
         ),
     ] = 1
@@ -606,7 +606,6 @@ class NotifyTable(Table):
         Key(
             "repeat the alert at this interval while the problem lasts",
             example='"1d"',
-            beside=('to = ["ops"]',),
             default_text='`"0s"` (never)',
             duration=True,
             limits=_NO_PATTERN,

@@ -51,7 +51,10 @@ def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
         "require": table.require or DEFAULTS.require,
         "flow": FlowPolicy(table.flow.overlap, duration_ms("flow.within", table.flow.within, add_problem)),
         "notify": Notify(
-            table.notify.to, table.notify.after, duration_ms("notify.remind", table.notify.remind, add_problem)
+            table.notify.to or (),
+            table.notify.after,
+            duration_ms("notify.remind", table.notify.remind, add_problem),
+            is_quiet=table.notify.to == (),
         ),
         "expect": Expect(
             **{
@@ -191,7 +194,7 @@ def _ping(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
 
 
 def _render_notify(notify: Notify) -> dict[str, Any]:
-    table: dict[str, Any] = {"to": list(notify.to)} if notify.to else {}
+    table: dict[str, Any] = {"to": list(notify.to)} if notify.to or notify.is_quiet else {}
     table |= {"after": notify.after} if notify.after != DEFAULTS.notify.after else {}
     return table | ({"remind": format_duration(notify.remind_ms)} if notify.remind_ms else {})
 

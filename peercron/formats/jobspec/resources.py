@@ -264,8 +264,11 @@ def _flaw_of_target(kind: ChannelKind, target: str) -> str:
     if list(keys_with_placeholders(target)):
         return PLACEHOLDER_FLAW
     if kind is ChannelKind.MAIL:
-        wrong = invalid_address(target)
-        return f"{wrong!r:.80} is not an address like ops@example.org" if wrong is not None else ""
+        if (wrong := invalid_address(target)) is not None:
+            return f"{wrong!r:.80} is not an address like ops@example.org"
+        if user := next((name for each in target.split(",") if (name := each.strip()) and "@" not in name), ""):
+            return f"{user!r:.80} has no domain; write {user:.80}@example.org, or {user:.80}@localhost for a local user"
+        return ""
     if kind is not ChannelKind.COMMAND:
         if not _URL.match(target):
             return f"must be a URL that begins with http:// or https://, not {shown_address(target)!r:.80}"

@@ -22,7 +22,7 @@ size = 2
 [[channels]]
 name = "ops"
 kind = "mail"
-target = "root"
+target = "root@localhost"
 """
 JOBS = '[[jobs]]\nname = "noon"\nschedule = "0 12 * * *"\nshell = "x"\ncalendar = {exclude = ["free"]}\npool = "db"\n'
 

@@ -24,6 +24,17 @@ def test_a_channel_is_set_tested_listed_and_deleted(shell: Shell, tmp_path: Path
     assert shell.ok("channel", "rm", "ops") == 'channel "ops" deleted\n'
 
 
+@pytest.mark.parametrize("target", ["nobody", "ops@example.org, nobody"])
+def test_a_mail_channel_refuses_an_address_without_a_domain(shell: Shell, target) -> None:
+    result = shell("channel", "set", "ops", "mail", target)
+    assert (result.exit_code, "nobody@localhost" in result.output, shell.node.state.channels) == (2, True, {})
+
+
+def test_job_add_makes_a_job_quiet_with_an_empty_notify(shell: Shell) -> None:
+    shell.ok("job", "add", "backup", "--shell", "exit 1", "--notify", "")
+    assert shell.json("job", "show", "backup")["notify"] == {"to": []}
+
+
 def test_open_problems_are_listed_with_silences(shell: Shell) -> None:
     assert shell("alert", "list").exit_code == 0
     shell.ok("job", "add", "backup", "--shell", "exit 1")

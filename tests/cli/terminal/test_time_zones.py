@@ -9,7 +9,7 @@ import pytest
 
 from peercron.clock import SystemClock
 from peercron.system.host.timezone import zone_of_host
-from peercron.system.text.time_zones import named_zone
+from peercron.system.text.time_zones import Zone, named_zone
 from tests.cli.conftest import Shell
 from tests.cli.terminal.test_commands_fit import COMMANDS, JOB, NAME
 from tests.cli.terminal.test_commands_fit import run_id as run_id
@@ -56,7 +56,7 @@ def test_each_output_has_one_zone_and_names_it(shell: Shell, run_id, tmp_path, m
         assert "Usage:" not in output, output
         zones, has_times = zones_in(output)
         zone = HOST
-        if re.match(r"job (add|show|explain|next|backfill) (?!once --at)|flow (show|retry) ", command):
+        if re.match(r"job (add|show|explain|next|backfill) (?!once)|flow (show|retry) ", command):
             zone = OF_JOB if JOB in words or "dated" in words else "UTC"
         with_times += has_times
         if zones - {zone} or (has_times and zone not in output and zones != {"UTC"}):
@@ -93,24 +93,39 @@ def test_in_a_pipe_job_next_has_the_instant_in_its_third_column(shell: Shell):
 
 
 @pytest.mark.parametrize(
-    ("flags", "host", "is_noted"),
+    ("flags", "first"),
     [
-        ("--schedule '0 9 * * *'", "Asia/Tokyo", True),
-        ("--schedule '0 9 * * *'", "Europe/London", True),
-        ("--schedule '*/5 * * * mon'", "Asia/Tokyo", True),
-        ("--schedule @hourly --schedule @daily", "Asia/Tokyo", True),
-        ("--schedule @hourly", HOST, True),
-        ("--schedule @hourly", "Asia/Tokyo", False),
-        ("--schedule '0 9 * * *'", "UTC", False),
-        ("--schedule '0 9 * * *'", "Africa/Abidjan", False),
-        ("--schedule '0 9 * * *' --tz UTC", "Asia/Tokyo", False),
-        ("--schedule '0 9 * * *' --tz Asia/Tokyo", "Asia/Tokyo", False),
-        ("--at '2030-01-01 09:00'", "Asia/Tokyo", False),
+        ("--schedule '0 9 * * *' --not-before 2030-01-01", "2030-01-01T00:00"),
+        ("--at '2030-01-01 09:00'", "2030-01-01T00:00"),
+        ("--every 1d --not-before 2030-01-01", "2029-12-31T15:00"),
+        ("--schedule '0 9 * * *' --not-before 2030-01-01 --tz UTC", "2030-01-01T09:00"),
+        (f"--schedule '0 9 * * *' --not-before 2030-01-01 --tz {OF_JOB}", "2030-01-01T08:00"),
     ],
 )
-def test_job_add_says_if_the_hosts_zone_would_give_other_slots(shell: Shell, flags, host, is_noted):
-    output = shell.ok("job", "add", "a", *shlex.split(flags), "--shell", "true", TZ=host)
-    assert (f"the schedule is in UTC, but this machine is in {host}" in output) is is_noted
+def test_job_add_means_the_zone_of_its_machine(shell: Shell, flags, first):
+    shell.ok("job", "add", "a", *shlex.split(flags), "--shell", "true", TZ="Asia/Tokyo")
+    assert shell.json("job", "next", "a")[0]["scheduled_for"].startswith(first)
+
+
+def test_a_job_without_a_time_gets_no_zone(shell: Shell):
+    shell.ok("job", "add", "a", "--shell", "true", TZ="Asia/Tokyo")
+    assert "timezone" not in shell.ok("job", "export")
+
+
+@pytest.mark.parametrize(("flags", "zone"), [("--digest 07:00", HOST), ("--quiet-hours 22:00-07:00", HOST), ("", "")])
+def test_the_times_of_a_channel_mean_the_zone_of_the_machine_too(shell: Shell, flags, zone):
+    shell.ok("channel", "set", "ops", "mail", "ops@example.org", *flags.split(), TZ=HOST)
+    assert shell.node.state.channels["ops"].timezone == zone
+
+
+@pytest.mark.parametrize(
+    "command", ["job add a --schedule @daily --shell true", "channel set ops mail ops@example.org --digest 07:00"]
+)
+def test_a_zone_without_a_name_cannot_be_stored(shell: Shell, command, monkeypatch):
+    monkeypatch.setattr("peercron.system.host.timezone.zone_of_host", lambda: Zone("JST", None))
+    result = shell(*command.split())
+    assert (result.exit_code, "--tz" in result.output) == (2, True)
+    assert (len(shell.node.state.jobs), shell.node.state.channels) == (0, {})
 
 
 def test_output_for_programs_is_the_same_in_all_zones(shell: Shell, run_id):

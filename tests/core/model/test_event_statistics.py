@@ -62,7 +62,6 @@ def test_a_run_is_counted_when_created_started_and_ended() -> None:
     assert dict(statistics.created) == {"schedule": 1}
     assert statistics.runs == {JOB: {"succeeded": 1}}
     assert dict(statistics.attempts) == {"succeeded": 1}
-    assert statistics.succeeded_ms == {JOB: state.now_ms}
     assert (statistics.lateness_ms.count, statistics.lateness_ms.sum) == (1, 40)
     assert (statistics.duration_ms.count, statistics.duration_ms.sum) == (1, 1_960)
 
@@ -173,7 +172,6 @@ def test_jobs_beyond_the_limit_are_counted_together_and_a_deleted_one_makes_room
     assert statistics.runs[OTHER] == {"succeeded": 2}
     done(state, DeleteJob("default/job-0"))
     assert ("default", "job-0") not in statistics.runs
-    assert len(statistics.succeeded_ms) == COUNTED_JOBS_MAX - 1
     fire(state, put(state, "new"), NOW + SECOND, NOW + SECOND)
     finish(state, next(iter(state.runs)), AttemptState.SUCCEEDED, NOW + SECOND)
     assert statistics.runs["default", "new"] == {"succeeded": 1}
@@ -282,24 +280,23 @@ def test_a_deleted_job_leaves_no_statistics_but_a_resumed_one_does(monkeypatch: 
     monkeypatch.setattr(event_statistics, "COUNTED_JOBS_MAX", 1)
     numbers = Statistics()
 
-    def run(name: str, what: str, at_ms: int = NOW) -> None:
-        numbers.count_event(at_ms, "run", what, f"default/{name}", {"run": "1/1"})
+    def run(name: str, what: str) -> None:
+        numbers.count_event("run", what, f"default/{name}", {"run": "1/1"})
 
     run("x", "succeeded")
     run("y", "succeeded")
-    run("x", "failed", NOW + SECOND)
+    run("x", "failed")
     assert numbers.runs == {("default", "x"): {"succeeded": 1, "failed": 1}, OTHER: {"succeeded": 1}}
-    assert numbers.succeeded_ms == {("default", "x"): NOW}
     for what in ("paused", "resumed", "changed"):
-        numbers.count_event(NOW, "job", what, "default/x", {})
+        numbers.count_event("job", what, "default/x", {})
     assert (("default", "x") in numbers.runs, numbers.paused) == (True, {})
-    numbers.count_event(NOW, "job", "paused", "default/x", {})
-    numbers.count_event(NOW, "job", "changed", "default/x", {})
+    numbers.count_event("job", "paused", "default/x", {})
+    numbers.count_event("job", "changed", "default/x", {})
     assert numbers.paused == {"default/x": None}
-    numbers.count_event(NOW, "member", "deleted", "default/x", {})
+    numbers.count_event("member", "deleted", "default/x", {})
     assert ("default", "x") in numbers.runs
-    numbers.count_event(NOW, "job", "deleted", "default/x", {})
-    assert (numbers.runs, numbers.succeeded_ms, numbers.paused) == ({OTHER: {"succeeded": 1}}, {}, {})
+    numbers.count_event("job", "deleted", "default/x", {})
+    assert (numbers.runs, numbers.paused) == ({OTHER: {"succeeded": 1}}, {})
 
 
 def test_the_buckets_of_the_histograms_are_those_of_release_0_2_0() -> None:

@@ -8,6 +8,7 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import FAILED, OK
+from peercron.cli.instant_options import zone_to_store
 from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import PATH, common, options_of
 from peercron.cli.output import Column, format_instant, print_message, print_record
@@ -76,7 +77,8 @@ Examples:
     "timezone",
     default="",
     metavar="ZONE",
-    help="Time zone of messages, --digest and --quiet-hours.  [default: UTC; a message about jobs has their time zone]",
+    help="Time zone of messages, --digest and --quiet-hours.  "
+    "[default: with one of these, that of this machine; otherwise that of a message's jobs, or UTC]",
 )
 @common()
 def set_channel(
@@ -95,6 +97,8 @@ def set_channel(
     if token_from and (source not in ("file", "env", "credential") or not place):  # it may be the token itself
         raise click.BadParameter("must be file:PATH, env:VARIABLE or credential:NAME", param_hint="--token-from")
     token = {source: place} if token_from else None
+    if not timezone and (digest or quiet_hours):
+        timezone = zone_to_store(options)
     body = api.ChannelBody(ChannelKind(kind), target, file, digest, quiet_hours, timezone, token)
     row = options.call(api.PUT_CHANNEL, body, {"name": checked_name("channel", name)})
     print_record(options, row, [("channel", f"{row['name']}: {row['kind']}")])

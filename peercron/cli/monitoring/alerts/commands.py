@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 def alert() -> None:
     """Show open problems, and choose who is alerted.
 
-    To choose the channels for alerts about a job, set the key `notify` of that job.
+    A job alerts the channels in its key `notify`, or else those of its team, or else those of the cluster.
     """
 
 
@@ -108,8 +108,8 @@ def silence(pattern: str, for_: float, why: str) -> None:
 def route(what: str, channels: tuple[str, ...]) -> None:
     """Choose the channels for alerts about the cluster itself.
 
-    These alerts report problems such as lost nodes. If you give no CHANNEL, they are not sent. `alert list` shows the
-    chosen channels.
+    These alerts report problems such as lost nodes, and those of jobs without channels of their own. If you give no
+    CHANNEL, they are not sent. `alert list` shows the chosen channels.
     """
     from peercron.formats.api import alerts as api
 

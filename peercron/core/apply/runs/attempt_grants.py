@@ -146,4 +146,4 @@ def record_step(state: ClusterState, run: Run, what: str, **facts: str | int) ->
     if not run.parent or is_event(run, what):
         state.record_facts("run", what, run.job_key, facts)
     elif state.statistics is not None:
-        state.statistics.count_event(state.now_ms, "run", what, run.job_key, facts)
+        state.statistics.count_event("run", what, run.job_key, facts)

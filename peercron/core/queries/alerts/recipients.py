@@ -8,13 +8,14 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NOTICES_MAX
 from peercron.core.model.alerts import FAILURE, OF_JOBS, OF_NODES, REPORTED, TOO_SLOW, OpenAlert, ProblemKind, Streak
-from peercron.core.model.policies import NOBODY, Notify
+from peercron.core.model.policies import Notify
 from peercron.core.names import matches
 from peercron.core.queries.alerts.expectations import breaches_in_a_row
 from peercron.core.queries.alerts.stalled_jobs import WAITS_MS_MAX, held_up, is_by_calendar
 from peercron.core.queries.alerts.streaks import problem_of
-from peercron.core.queries.alerts.teams import teams_of_problem
+from peercron.core.queries.alerts.teams import channels_of_job, teams_of_problem
 from peercron.core.queries.flows.jobs_of_flow import first_job
+from peercron.core.row_copies import replace
 
 #: Kinds of problems that stand for failures of runs. A channel hears of one failure through only one of them.
 _OF_FAILURES: Final = (ProblemKind.FAILED, ProblemKind.FLOW, ProblemKind.FLAPPING)
@@ -23,7 +24,7 @@ _PART_OF_FLAPPING: Final = (ProblemKind.UNFINISHED, ProblemKind.LATE, ProblemKin
 
 
 def notify_of(state: ClusterState, kind: ProblemKind, subject: str) -> Notify:
-    """Return the `notify` setting of the job that has the problem.
+    """Return the `notify` setting of the job that has the problem, with the channels that it stands for.
 
     If the problem is not about a job, return a setting with the channels of the cluster and of the problem's teams.
     """
@@ -32,7 +33,7 @@ def notify_of(state: ClusterState, kind: ProblemKind, subject: str) -> Notify:
         of_teams = [name for team in teams for name in state.namespaces[team].channels]
         return Notify(tuple(dict.fromkeys((*state.cluster_alerts, *of_teams))))
     job = state.jobs.get(state.job_uids.get(subject, ""))
-    return job.definition.notify if job is not None else NOBODY
+    return replace(job.definition.notify, to=channels_of_job(state, job.definition)) if job is not None else Notify()
 
 
 def untold_channels(state: ClusterState, problem: OpenAlert, now_ms: int) -> tuple[str, ...]:

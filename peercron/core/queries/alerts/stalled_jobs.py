@@ -17,6 +17,7 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
 from peercron.core.queries.alerts.streaks import last_success_ms, resumed_ms
+from peercron.core.queries.alerts.teams import channels_of_job
 from peercron.core.queries.attempts.retries import due_ms
 from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.queries.flows.joins import job_of
@@ -44,8 +45,14 @@ def stall_of(state: ClusterState, job: Job, now_ms: int) -> ProblemReport | None
     live = live_runs(state, job.uid)
     if not _has_waited_a_day(state, job, live, now_ms) and not _is_held_up(state, job, live, now_ms):
         return None
+    return stall_report(state, job)
+
+
+def stall_report(state: ClusterState, job: Job) -> ProblemReport | None:
+    """Return the report for a job whose slots are held up, or None if that is no problem."""
     if is_excused(state, job):
         return None
+    live = live_runs(state, job.uid)
     slots = held_up(state, job)[0] + bool(live)
     if live:
         run = live[0]
@@ -63,11 +70,13 @@ def stall_of(state: ClusterState, job: Job, now_ms: int) -> ProblemReport | None
 
 def is_skipped_unheard(state: ClusterState, job: Job, reason: str) -> bool:
     """Return whether a step was skipped because of earlier steps, of which one of its channels does not hear."""
-    channels = set(job.definition.notify.to)
+    channels = set(channels_of_job(state, job.definition))
     if not channels or cause_of(reason) is not Cause.UPSTREAM or is_merged(state, job.key, reason):
         return False
     return any(
-        channels.difference(*[job_of(state, each).definition.notify.to for each in (key, first_job(state, key))])
+        channels.difference(
+            *[channels_of_job(state, job_of(state, each).definition) for each in (key, first_job(state, key))]
+        )
         for key in job.definition.after
     )
 
@@ -106,10 +115,14 @@ def _is_held_up(state: ClusterState, job: Job, live: list[Run], now_ms: int) -> 
     lasted_ms = now_ms - since_ms
     if slots < SLOTS_HELD_UP - (lasted_ms >= STALLED_LONG_MS):
         return False
+    least_ms = STALLED_AFTER_MS if costs_slots(job, live, slots) else STALLED_LONG_MS
+    return lasted_ms >= least_ms and lasted_ms >= USUAL_FACTOR * usual_ms(state, job)
+
+
+def costs_slots(job: Job, live: list[Run], slots: int) -> bool:
+    """Return whether the `slots` that are `held_up` are of a schedule, and do not simply run side by side."""
     has_schedule = isinstance(job.definition.trigger, TIMED) or bool(job.definition.after)
-    side_by_side = slots < len(live) and all(run.state is RunState.RUNNING for run in live)
-    least_ms = STALLED_AFTER_MS if has_schedule and not side_by_side else STALLED_LONG_MS
-    return lasted_ms >= least_ms and lasted_ms >= USUAL_FACTOR * _usual_ms(state, job)
+    return has_schedule and not (slots < len(live) and all(run.state is RunState.RUNNING for run in live))
 
 
 def _has_waited_a_day(state: ClusterState, job: Job, live: list[Run], now_ms: int) -> bool:
@@ -121,7 +134,7 @@ def _has_waited_a_day(state: ClusterState, job: Job, live: list[Run], now_ms: in
     return now_ms - max(due_ms(state, run), last_success_ms(state, job), resumed_ms(state, job)) >= WAITS_MS_MAX
 
 
-def _usual_ms(state: ClusterState, job: Job) -> int:
+def usual_ms(state: ClusterState, job: Job) -> int:
     """Return how long the job's successful runs usually take, or its flows if a flow holds it up. 0: unknown."""
     if job.definition.flow.overlap is not None and job.uid in state.ended_flows:
         flows = [unpack_flow(packed).flow for packed in state.ended_flows[job.uid][-3:]]

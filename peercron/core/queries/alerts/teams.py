@@ -4,14 +4,28 @@ from __future__ import annotations
 
 from hashlib import blake2b
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_GROUPS, OF_JOBS, OF_QUEUES, OpenAlert, ProblemKind
+from peercron.core.model.jobs import Definition
 from peercron.core.queries.namespaces import teams_of_group
 from peercron.core.queries.nodes.workers import worker_named
 
 
 def teams_of_channel(state: ClusterState, channel: str) -> frozenset[str]:
     return frozenset(name for name, row in state.namespaces.items() if channel in row.channels)
+
+
+def channels_of_job(state: ClusterState, definition: Definition) -> tuple[str, ...]:
+    """Return the channels that hear of a job's problems: its own if one exists, else its team's, else the cluster's."""
+    own = definition.notify.to
+    if state.level not in rules.DEFAULT_CHANNELS or definition.notify.is_quiet:
+        return own
+    team = state.namespaces.get(definition.namespace)
+    for names in (own, team.channels if team is not None else ()):
+        if any(name in state.channels for name in names):
+            return names
+    return state.cluster_alerts
 
 
 def teams_of_problem(state: ClusterState, kind: ProblemKind, subject: str) -> list[str]:

@@ -106,12 +106,42 @@ def test_a_step_that_hangs_stalls_the_job_whose_flows_wait_for_it(shop) -> None:
     assert reason(shop).endswith(f"flow {flow_id} has not ended")
 
 
-def test_a_nightly_job_is_stalled_in_the_second_night_that_it_loses(shop) -> None:
-    shop.put(every_ms=DAY)
-    shop.wait(5, DAY // 2)
+@pytest.mark.parametrize(
+    "keys", [{}, {"overlap": Overlap.QUEUE_ALL}, {"overlap": Overlap.REPLACE}, {"nodes": ("gone",)}], ids=str
+)
+def test_a_nightly_job_is_stalled_in_the_first_night_that_it_loses(shop, keys) -> None:
+    shop.put(every_ms=DAY, **keys)
+    shop.wait(47, HOUR)
     assert shop.open() == []
-    shop.wait(1, DAY // 2)
-    assert shop.open() == ["stalled job"]
+    shop.wait(1, HOUR, each=lambda: keys.get("overlap") is Overlap.REPLACE and shop.end(AttemptState.CANCELLED))
+    assert shop.told() == ["opened stalled job"]
+
+
+@pytest.mark.parametrize(
+    ("flow", "told"), [(FlowPolicy(Overlap.FORBID), "unfinished job"), (FlowPolicy(), "stalled load")]
+)
+def test_a_nightly_step_that_hangs_is_told_in_the_first_night_too(shop, flow, told) -> None:
+    shop.put(every_ms=DAY, flow=flow)
+    shop.put("load", trigger=ManualTrigger(), after=("default/job",))
+    shop.wait(2, DAY, each=lambda: shop.running() and shop.end())
+    assert shop.told() == [f"opened {told}"]
+
+
+def test_one_slot_is_no_stall_if_the_run_is_young_or_takes_about_as_long_as_usual(shop) -> None:
+    shop.put(every_ms=HOUR, overlap=Overlap.QUEUE_ONE)
+    shop.wait(1, HOUR)
+    shop.wait(1, 50 * MINUTE)
+    shop.end()
+    shop.wait(8, 10 * MINUTE)
+    shop.put("nightly", every_ms=DAY)
+    shop.end()
+    shop.do(PauseJob("default/job"))
+    shop.now_ms = NOW + DAY - MINUTE
+    shop.do(RunJob("default/nightly"))
+    shop.wait(59)
+    assert shop.told() == []
+    shop.wait(1)
+    assert shop.told() == ["opened stalled nightly"]
 
 
 def test_the_only_run_of_a_job_is_a_stall_if_it_waits_for_a_day(shop) -> None:

@@ -137,7 +137,7 @@ async def test_plan_shows_the_differences_and_the_slots_but_no_password(site: Si
 
 
 async def test_a_channel_keeps_the_alerts_of_the_cluster_unless_the_file_says_otherwise(site: Site) -> None:
-    plain = {"name": "ops", "kind": "mail", "target": "root"}
+    plain = {"name": "ops", "kind": "mail", "target": "root@localhost"}
     await site.ask("POST", "/v1/apply", {"channels": [plain, plain | {"name": "other"}]})
     await site.node.do(RouteAlerts(("ops", "other")))
     await site.ask("POST", "/v1/apply", {"channels": [plain | {"target": "ops@example.org"}]})
