@@ -13,7 +13,7 @@ import click
 
 from peercron.cli.terminal.lines import wrap
 from peercron.client.default_addresses import HTTP_PORT, default_addresses
-from peercron.client.release_folders import lasting_path
+from peercron.client.release_folders import folder_of_variable, lasting_path
 from peercron.errors import Unreachable
 from peercron.system.host.systems import is_linux
 from peercron.system.text.decoding import TextError, decode_text
@@ -297,14 +297,13 @@ def common(*, root: bool = False, without: tuple[str, ...] = ()) -> Callable[[Co
 
 def _development_scheduler() -> Location | None:
     """On macOS and Windows, return the scheduler that runs in the working directory. It needs a credential."""
-    if is_linux() or not os.path.exists("peercron-data"):
+    if is_linux() or not os.path.exists(folder := folder_of_variable() or "peercron-data"):
         return None
     from pathlib import Path
 
     from peercron.client.application import Application
-    from peercron.client.node_directory import DEFAULT_FOLDER
 
-    found = Application(Path(DEFAULT_FOLDER).absolute()).locate()
+    found = Application(Path(folder).absolute()).locate()
     return found if found.addresses else None
 
 
@@ -342,6 +341,8 @@ def _application_here() -> tuple[tuple[str, ...], str]:
     The second value is the pin of the application's authority, or "".
     Raises Unreachable if the application is down, and the node on this host is that of another application.
     """
+    if (named := folder_of_variable()) and os.path.exists(f"{named}/node.json"):
+        return (), ""  # `_connection_in_folder` finds that node
     folder = lasting_path("peercron-data")
     if os.path.exists(f"{folder}/node.json"):  # checked first, so that other commands start without these imports
         from pathlib import Path

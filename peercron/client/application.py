@@ -20,7 +20,7 @@ from peercron.client.imported_jobs import has_jobs
 from peercron.client.launcher.request_frames import PROTOCOL
 from peercron.client.node_directory import DEFAULT_FOLDER, DEVELOPMENT, RECORD, START_LOCK, NodeRecord
 from peercron.client.node_in_folder import node_in_folder
-from peercron.client.release_folders import lasting_path
+from peercron.client.release_folders import folder_of_variable, lasting_path
 from peercron.clock import SystemClock
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import root_credential
@@ -167,14 +167,19 @@ def arguments_of_own_node() -> dict[str, Any]:
 def find_application() -> Application | None:
     """Return the application of this program's `Node`.
 
-    Without one, as in a management command, look for the default data directory in the working directory and beside the
-    program's main file.
+    Without one, as in a management command, look in PEERCRON_DATA_DIR. If no node has run there, look for the default
+    data directory in the working directory and beside the program's main file.
     """
     if _current is not None:
         return _current
     main = getattr(sys.modules.get("__main__"), "__file__", None)
-    for parent in (".", *([os.path.dirname(main)] if main else [])):
-        folder = Path(lasting_path(Path(parent, DEFAULT_FOLDER), of_program=True))
+    parents = (".", *([os.path.dirname(main)] if main else []))
+    folders = [lasting_path(Path(parent, DEFAULT_FOLDER), of_program=True) for parent in parents]
+    if named := folder_of_variable():
+        if os.path.exists(f"{named}/{RECORD}") and not os.path.exists(f"{named}/{START_LOCK}"):
+            return None  # a daemon has written the record
+        folders.insert(0, named)
+    for folder in map(Path, folders):
         if any(os.path.exists(folder / name) for name in ((RECORD, START_LOCK) if is_linux() else (DEVELOPMENT,))):
             is_switched_off = os.environ.get("PEERCRON_EMBEDDED") == "0"
             return Application(folder.absolute(), urls=None, is_switched_off=is_switched_off)

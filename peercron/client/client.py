@@ -47,8 +47,8 @@ class Client:
     Args:
         addresses: HTTP addresses of one or more nodes. By default the client looks in this order: PEERCRON_ADDR,
             PEERCRON_URL (set in every run), the cluster of this program's `peercron.Node`, that of the application
-            whose `peercron-data` is in the working directory or beside the program. Only a program that has imported
-            no jobs then tries port 8400 of this machine.
+            in PEERCRON_DATA_DIR, or whose `peercron-data` is in the working directory or beside the program. Only a
+            program that has imported no jobs then tries port 8400 of this machine.
         token: access token. Default: PEERCRON_TOKEN (set in every run), or else the content of PEERCRON_TOKEN_FILE.
             Without one, the user of an application is root in the application's cluster.
         label: name of this program in lists of locks, like host/process. A label without a slash is expanded to

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from peercron.client.node_directory import DEFAULT_FOLDER, RECORD, NodeRecord, read_record
+from peercron.client.release_folders import folder_of_variable
 from peercron.errors import Unreachable
 from peercron.system.net.address import is_local, split_address
 from peercron.system.net.node_urls import HTTP_PORT
@@ -45,7 +46,7 @@ def _is_default(record: NodeRecord) -> bool:
 
 def _nodes() -> Iterator[NodeInFolder]:
     """Yield the nodes of this user and of the folder's owner. In /tmp, others could lead a command to their server."""
-    given = os.environ.get("PEERCRON_DATA_DIR")
+    given = folder_of_variable()
     for folder in [Path(given)] if given else Path(DEFAULT_FOLDER).glob("*/"):
         record, serves = read_record(folder)
         if record is not None and record.urls:

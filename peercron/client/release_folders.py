@@ -7,6 +7,13 @@ from typing import Final
 
 #: The link with which Capistrano, Deployer, Ansistrano and the like name the active release.
 LINK: Final = "current"
+DATA_VARIABLE: Final = "PEERCRON_DATA_DIR"
+
+
+def folder_of_variable() -> str:
+    """Return the absolute path of the data directory that the environment names, or ""."""
+    given = os.environ.get(DATA_VARIABLE, "").strip()
+    return given and lasting_path(os.path.normpath(os.path.expanduser(given)))
 
 
 def lasting_path(given: str | os.PathLike[str], *, of_program: bool = False) -> str:

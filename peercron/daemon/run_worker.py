@@ -73,8 +73,6 @@ async def run_until_stopped(dependencies: WorkerDependencies, received: Signals,
     log_service_steps()
     raise_soft_limit()
     set_time_slice(SHORT_NS)
-    for warning in settings.warnings:
-        log.warning("settings", extra={"reason": warning.text})
     reporter.start()
     try:
         require_own_disk(settings.data_dir)

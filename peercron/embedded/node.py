@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 import os
 import sys
 import threading
@@ -22,12 +21,12 @@ from peercron.client.application import Application, ApplicationUrls, set_applic
 from peercron.client.imported_jobs import note_jobs
 from peercron.client.launcher.node_enabled import VARIABLE, log_once, why_not_attached
 from peercron.client.launcher.node_process import NodeStarter
-from peercron.client.launcher.node_spec import NodeSpec, node_spec, variable_of
+from peercron.client.launcher.node_spec import NodeSpec, node_spec
 from peercron.client.launcher.server_processes import as_user_of_workers
-from peercron.client.node_directory import DEFAULT_FOLDER, read_record
-from peercron.client.release_folders import lasting_path
+from peercron.client.node_directory import read_record
 from peercron.clock import SystemClock
 from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, url_scheme, worker_urls
+from peercron.embedded.settings import data_folder, refuse_unused_settings, settings_of
 from peercron.embedded.sigterm import call_at_sigterm
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.formats.api import routes
@@ -48,8 +47,6 @@ STOP_S: Final = 35.0
 SHUTDOWN_MAX: Final = timedelta(days=1)
 #: Pause between two checks whether the cluster has a leader, and the timeout of one check.
 POLL_S, STATUS_S = 0.1, 2.0
-
-log = logging.getLogger(__name__)
 
 #: Each attached `Node` -> its process, its data directory, and the digest of the node that it asks for.
 _attached: dict[Node, tuple[int, Path, str]] = {}
@@ -83,7 +80,8 @@ class Node:
             such as "2m". This can lose calls, and run slots twice. Default: PEERCRON_RECOVER_AFTER, or else never.
         shutdown_timeout: how long the runs in this process get to finish when it stops. It then cancels them. The last
             process of a host also waits this long for the runs that have a process of their own.
-        data_dir: folder for the data of the node. It must survive a restart, unless `leave` is true.
+        data_dir: folder for the data of the node. It must survive a restart, unless `leave` is true. Default:
+            PEERCRON_DATA_DIR, or else ./peercron-data.
         options: further options of `peercron node`, such as ["--secret-file", "/run/secrets/peercron"].
         enabled: if False, do not attach; `client` still works. Default: PEERCRON_EMBEDDED, or else False in tests, in
             management commands, and in the parent process of an auto-reloader.
@@ -100,7 +98,7 @@ class Node:
         leave: bool | None = None,
         recover_after: str | timedelta | None = None,
         shutdown_timeout: str | timedelta = "25s",
-        data_dir: str | os.PathLike[str] = DEFAULT_FOLDER,
+        data_dir: str | os.PathLike[str] | None = None,
         options: Sequence[str] = (),
         enabled: bool | None = None,
     ) -> None:
@@ -116,14 +114,19 @@ class Node:
         self.enabled: bool = self._reason is None
         self._peers = read = read_peers(peers, expect, os.environ)
         self._is_worker = is_worker(role, read, os.environ, is_enabled=self.enabled)
-        self._leaves = bool(read.expect or self._is_worker) if leave is None else leave
         self._options = [*map(str, options), *_recovery_options(recover_after, read.expect)]
+        written = settings_of(self._options, is_worker=self._is_worker)
+        if self.enabled:
+            refuse_unused_settings(written, {"data_dir": data_dir, "peers": peers, "expect": expect})
+        if leave is None and (setting := written.get("ephemeral") or written.get("leave_on_terminate")):
+            leave = setting.value
+        self._leaves = bool(read.expect or self._is_worker) if leave is None else leave
         scheme = url_scheme(self._options, os.environ)
         urls = [f"{scheme}://{beside(peer, HTTP_OFFSET)}" for peer in read.addresses]
         if self._is_worker:
             urls = worker_urls(os.environ) or urls
         self._application = Application(
-            Path(lasting_path(data_dir)),
+            data_folder(data_dir, attaches=self.enabled),
             read.addresses if read.is_given else (),
             urls,
             is_switched_off=enabled is False or os.environ.get(VARIABLE) == "0",
@@ -207,8 +210,7 @@ class Node:
         name, runs_all = module_name("__main__") if has_name else "", not is_linux()
         jobs = ApplicationJobs(self._modules, main=name, in_process=self._in_process or runs_all, runs_all=runs_all)
         attachment, self._jobs = self._attachment(jobs), jobs
-        self._compare_with_other_nodes(undo)
-        self._warn_of_unused_variables()
+        self._refuse_other_nodes(undo)
         await jobs.start()
         # These run in reverse order. The client releases its locks while the node still answers.
         undo.push_async_callback(attachment.close)
@@ -235,32 +237,14 @@ class Node:
 
         return DevelopmentAttachment(self._application, jobs, self._on_node)
 
-    def _compare_with_other_nodes(self, undo: AsyncExitStack) -> None:
+    def _refuse_other_nodes(self, undo: AsyncExitStack) -> None:
         asked = (os.getpid(), self._application.folder, self._spec()["identity"]["digest"])
         if any(other[0] == asked[0] and other != asked for other in list(_attached.values())):
-            log.warning(
-                "this process has another Node with other arguments, and all calls now go to the cluster in %s: give "
-                "both the same, or create the Node before a scheduler starts, so that the scheduler shares it",
-                self._application.folder,
-            )
+            what = "this process has another Node with other arguments or variables, but can use only one node"
+            advice = "give both the same, or create the Node before a scheduler starts, so that the scheduler shares it"
+            raise ConfigError([Problem("Node", f"{what}; {advice}")])
         _attached[self] = asked
         undo.callback(_attached.pop, self)
-
-    def _warn_of_unused_variables(self) -> None:
-        """Name each variable of `peercron node` that this node does not inherit, unless an argument replaces it."""
-        given = {option.partition("=")[0] for option in self._options}
-        flags = ["--name"] if self._is_worker else ["--name", "--http", "--self"]
-        instead = {variable_of(flag): f'options=["{flag}", …]' for flag in flags if flag not in given}
-        folder = self._application.folder
-        if (
-            folder.name == DEFAULT_FOLDER
-            and Path(os.environ.get("PEERCRON_DATA_DIR", "")).resolve() != folder.resolve()
-        ):
-            instead["PEERCRON_DATA_DIR"] = "data_dir=…"
-        if not (self._is_worker or self._peers.is_given):
-            instead["PEERCRON_JOIN"] = "peers=…"
-        for name in filter(os.environ.get, instead):
-            log.warning("%s has no effect on the node of an application: give the argument %s", name, instead[name])
 
     async def _close_client(self) -> None:
         if self._client is not None:
@@ -295,8 +279,7 @@ class Node:
     async def ready(self, timeout_s: float = 30.0) -> None:
         """Wait until there is a leader, the node has caught up, and the cluster takes calls and has the jobs.
 
-        Raises TimeoutError after `timeout_s` seconds. If only the import of the jobs is missing then, it logs a warning
-        and returns.
+        Raises TimeoutError after `timeout_s` seconds.
         """
         clock = SystemClock()
         until_s = clock.monotonic() + timeout_s
@@ -310,8 +293,8 @@ class Node:
         )
         while self._jobs is not None and self._jobs.awaits_import(may_block_loading=is_in_import):
             if clock.monotonic() + POLL_S > until_s:
-                log.warning("the cluster may lack jobs of this process: their import has not ended in %g s", timeout_s)
-                return
+                advice = "pass a longer timeout_s, or see the application's log"
+                raise TimeoutError(f"the import of the jobs has not ended after {timeout_s:g} s: {advice}")
             await asyncio.sleep(POLL_S)
 
     def _why_not_ready(self, timeout_s: float) -> str:

@@ -110,7 +110,8 @@ class NodeInThread:
         if not self.enabled:
             return
         if server_processes.lacks_threads():
-            log.warning("uWSGI stops threads between requests, so jobs wait: start it with --enable-threads")
+            reason = "needs threads, which uWSGI stops between requests: start it with --enable-threads"
+            raise ConfigError([Problem("peercron.start_in_thread", reason)])
         if server_processes.is_master():
             server_processes.call_in_workers(self._start_in_worker)
             if is_linux() and not server_processes.may_change_user():

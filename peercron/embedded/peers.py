@@ -63,7 +63,10 @@ def is_worker(role: str | None, peers: Peers, environ: Mapping[str, str], *, is_
     """Return whether the node is a worker. Raises ConfigError if the role is unknown, or a worker lacks its cluster."""
     if role not in (None, "voter", "worker"):
         raise ConfigError([Problem("role", f'must be "voter" or "worker"; got {role!r}')])
-    if (role or environ.get("PEERCRON_ROLE")) != "worker":
+    chosen = role or environ.get("PEERCRON_ROLE") or "voter"
+    if is_enabled and chosen not in ("voter", "worker"):
+        raise ConfigError([Problem("PEERCRON_ROLE", f"must be voter or worker in an application; got {chosen}")])
+    if chosen != "worker":
         return False
     problems = [Problem("peers", "a worker has none: it finds the voters in PEERCRON_ADDR")] * peers.is_given
     if is_enabled and not worker_urls(environ):
@@ -83,13 +86,17 @@ def worker_urls(environ: Mapping[str, str]) -> list[str]:
     return [node_url(each, uses_tls=bool(environ.get("PEERCRON_CACERT"))) for each in given]
 
 
+def option_values(options: Sequence[str]) -> dict[str, str]:
+    """Return the word after each flag. Click's parser would cost each process 1.6 MiB."""
+    return dict(pairwise(word for option in options for word in option.split("=", 1)))
+
+
 def url_scheme(options: Sequence[str], environ: Mapping[str, str]) -> str:
     """Return the scheme of the URLs of nodes that have these options and variables.
 
     >>> url_scheme(["--tls=auto"], {}), url_scheme(["--tls", "off"], {"PEERCRON_TLS": "auto"})
     ('https', 'http')
     """
-    words = [word for option in options for word in option.split("=", 1)]
-    given = dict(pairwise(words))
+    given = option_values(options)
     is_auto = given.get("--tls", environ.get("PEERCRON_TLS")) == "auto"
     return "https" if is_auto or given.get("--tls-cert", environ.get("PEERCRON_TLS_CERT")) else "http"

@@ -1,4 +1,4 @@
-"""The variables that Kubernetes sets for a service cause no warning, and change no setting."""
+"""The variables that Kubernetes sets for a service cause no error, and change no setting."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from peercron.cli.root import cli
+from peercron.errors import ConfigError
 from peercron.system.config.settings import load
 from tests.deploy.service_variables import service_variables
 
@@ -28,6 +29,6 @@ def test_the_command_line_ignores_the_variables_of_a_service() -> None:
     assert (in_pod.exit_code, in_pod.output) == (0, plain.output)
 
 
-def test_a_misspelt_variable_still_causes_a_warning_beside_them() -> None:
-    (warning,) = load(FLAGS, variables_of("peercron") | {"PEERCRON_IMPRT": "jobs"}).warnings
-    assert warning.text == "unknown variable PEERCRON_IMPRT; did you mean PEERCRON_IMPORT?"
+def test_a_misspelt_variable_is_still_refused_beside_them() -> None:
+    with pytest.raises(ConfigError, match=r"^PEERCRON_IMPRT: unknown variable; .* PEERCRON_IMPORT$"):
+        load(FLAGS, variables_of("peercron") | {"PEERCRON_IMPRT": "jobs"})

@@ -240,16 +240,10 @@ def test_a_scheduler_shares_the_node_that_its_program_has(app, tmp_path) -> None
     assert "another Node" not in app.log
 
 
-def test_a_variable_that_the_node_does_not_get_is_a_warning(app) -> None:
-    program = "import peercron; from tests.e2e.embedded_app import arguments as a; peercron.start_in_thread(**a())"
-    assert app.start(sys.executable, "-c", program, PEERCRON_NAME="web").wait(PATIENCE_S) == 0
-    assert app.log.count("PEERCRON_NAME has no effect") == 1
-
-
-def test_a_second_node_with_other_arguments_is_a_warning(app) -> None:
+def test_a_second_node_with_other_arguments_is_refused(app) -> None:
     program = "import peercron; from tests.e2e.embedded_app import arguments as a; peercron.start_in_thread(**a())"
     program += "; peercron.start_in_thread(**a() | {'options': ['--log-level', 'error']}).ready(60)"
-    assert app.start(sys.executable, "-c", program).wait(PATIENCE_S) == 0
+    assert app.start(sys.executable, "-c", program).wait(PATIENCE_S) == 1
     assert app.log.count("this process has another Node with other arguments") == 1
 
 
@@ -267,7 +261,7 @@ def test_a_program_can_run_its_job_as_soon_as_its_node_is_ready(app, tmp_path, i
     (tmp_path / "slow.py").write_text(SLOW_JOB)
     environ = {"PYTHONPATH": str(ROOT), "PEERCRON_PEERS": free_addresses(1)[0], "IN_PROCESS": in_process}
     program = app.start(sys.executable, "-c", f"{STARTS_NODE}node.client.jobs.run('report')", cwd=tmp_path, **environ)
-    assert (program.wait(PATIENCE_S), "may lack jobs" in app.log) == (0, False)
+    assert program.wait(PATIENCE_S) == 0
 
 
 def test_ready_does_not_wait_for_a_module_that_waits_for_its_caller(app, tmp_path) -> None:
@@ -275,4 +269,4 @@ def test_ready_does_not_wait_for_a_module_that_waits_for_its_caller(app, tmp_pat
     (tmp_path / "site_of_shop.py").write_text(STARTS_NODE)
     environ = {"PYTHONPATH": str(ROOT), "PEERCRON_PEERS": free_addresses(1)[0], "IN_PROCESS": "1"}
     program = app.start(sys.executable, "-c", "import site_of_shop", cwd=tmp_path, **environ)
-    assert (program.wait(PATIENCE_S), "may lack jobs" in app.log) == (0, False)
+    assert program.wait(PATIENCE_S) == 0

@@ -7,7 +7,7 @@ import sys
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -159,3 +159,11 @@ async def test_jobs_get_the_shutdown_timeout_to_finish(monkeypatch, tmp_path, ke
     async with peercron.Node(data_dir=tmp_path, enabled=True, **keys):
         pass
     stop.assert_awaited_once_with(wait_s=wait_s)
+
+
+async def test_waiting_for_jobs_whose_import_does_not_end_is_an_error(monkeypatch) -> None:
+    node = peercron.Node(enabled=False)
+    monkeypatch.setattr(node, "_why_not_ready", lambda _: "")
+    monkeypatch.setattr(node, "_jobs", Mock(awaits_import=lambda **_: True))
+    with pytest.raises(TimeoutError, match="the import of the jobs has not ended"):
+        await node.ready(0.01)

@@ -178,3 +178,10 @@ asyncio.run(asyncio.to_thread(str))
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False, timeout=60)
     assert done.stdout == "stopped\n", done.stderr
+
+
+def test_a_uwsgi_without_threads_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(node_for_threads, "_handles", [])
+    monkeypatch.setattr(server_processes, "lacks_threads", lambda: True)
+    with pytest.raises(ConfigError, match="--enable-threads"):
+        NodeInThread(lambda: SimpleNamespace(enabled=True)).start()

@@ -71,6 +71,9 @@ Give a setting as a flag, as an environment variable, or as a key of the file th
 names. A flag overrides the environment, and the environment overrides the file. For example, the flag `--data-dir`
 belongs to the variable `PEERCRON_DATA_DIR` and to the key `data_dir`. `PEERCRON_SECRET` can hold the secret itself, so
 that no file is needed. `peercron config show --origin` shows each value and where it comes from.
+
+A later flag overrides an earlier one, unless it takes a list. A node refuses an unknown key, and a variable whose name is
+nearly that of a setting, such as `PEERCRON_DATADIR`.
 """
 
 _HTTP = """\

@@ -86,7 +86,7 @@ def plan_install(host: Host, service: Service, given: Given) -> Plan:
     if is_missing:
         _require_no_credential(host, settings, has_data=has_data)
     files = [*_credential_files(host, credentials), _env_file(host, service, env_text), *unit_files(host, [service])]
-    warnings = [each.text for each in settings.warnings]
+    warnings = list(settings.warnings) if isinstance(settings, Settings) else []
     return Plan(service, settings, files, is_missing and service is MEMBER, warnings)
 
 

@@ -21,9 +21,7 @@ if TYPE_CHECKING:
     from packaging.version import Version
 
 #: Variables that a node does not inherit, because its command line has these settings.
-OWN_VARIABLES: Final = frozenset(
-    f"PEERCRON_{name}" for name in ("PEERS", "EXPECT", "JOIN", "SELF", "NAME", "HTTP", "ROLE", "DATA_DIR")
-)
+OWN_VARIABLES: Final = frozenset(f"PEERCRON_{name}" for name in ("PEERS", "EXPECT", "JOIN", "ROLE", "DATA_DIR"))
 #: A node reads these variables only at its start.
 _SETTINGS: Final = frozenset(
     {*(field.variable for field in FIELDS), CONFIG_VARIABLE, "PEERCRON_SECRET"}
@@ -108,16 +106,7 @@ def node_spec(peers: Peers, options: Sequence[str], *, leaves: bool, is_worker: 
 def _files(options: Sequence[str], environ: Mapping[str, str]) -> Iterator[str]:
     words = [part for option in options for part in (option.split("=", 1) if option.startswith("--") else [option])]
     yield from (value for flag, value in zip(words, words[1:], strict=False) if flag in _FILES)  # noqa: RUF007
-    yield from filter(None, (environ.get(variable_of(flag)) for flag in _FILES))
-
-
-def variable_of(flag: str) -> str:
-    """Return the environment variable for an option of `peercron node`.
-
-    >>> variable_of("--log-level")
-    'PEERCRON_LOG_LEVEL'
-    """
-    return f"PEERCRON_{flag[2:].replace('-', '_').upper()}"
+    yield from filter(None, map(environ.get, (CONFIG_VARIABLE, "PEERCRON_SECRET_FILE")))
 
 
 def reason_to_replace(running: Identity, asked: Identity) -> str:

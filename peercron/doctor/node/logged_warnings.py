@@ -41,7 +41,6 @@ EXPLANATIONS: Final[Mapping[str, Explanation]] = {
     "rejected_by_member": Explanation("member {peer} rejects this node: {reason}", "follow the advice in the error"),
     "import_failed": Explanation("cannot import {module_name}: {reason}", _IMPORT_ADVICE, lasts=True),
     "import_refused": Explanation("not all jobs of {owner} were applied: {reason}", _IMPORT_ADVICE, lasts=True),
-    "import_warning": Explanation("{reason}", _IMPORT_ADVICE, lasts=True),
     "import_waits": Explanation("the jobs of {owner} are not applied yet: {reason}", "upgrade the other nodes"),
     "import_skipped": Explanation(
         "job {job} from an --import module was not applied: {reason}",

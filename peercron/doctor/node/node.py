@@ -100,7 +100,7 @@ def _settings(where: str, node: NodePort) -> Iterator[Finding]:
     settings = node.settings
     for warned in settings.warnings:
         advice = advised("change the start options of the node", ServiceStep(Action.CHANGE_SETTING))
-        yield warning("insecure", where, str(warned.text), advice)
+        yield warning("insecure", where, warned, advice)
     if settings.durability == "memory":
         what = "--durability memory: a power failure may lose acknowledged writes"
         advice = advised("start the node without --durability memory", change_setting("--durability", ""))

@@ -31,8 +31,6 @@ LINGER_S: Final = 15.0
 #: After SIGTERM, the node serves its processes for at most this long, plus the longest time that one of them gives its
 #: jobs. A server first lets its requests finish.
 TERMINATE_S: Final = 20.0
-#: The node waits for its runs within the application's `shutdown_timeout`. So its own `--stop-wait` is only a minimum.
-DEFAULT_VARIABLES: Final = {"PEERCRON_STOP_WAIT": "1s"}
 #: The node keeps so many of its newest log lines while no process is attached.
 LOG_LINES_MAX: Final = 1_000
 #: A process with so many unread bytes gets no log lines. With UNSENT_BYTES_MAX, it is disconnected.

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import errno
 import json
-import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from peercron.client.launcher.node_spec import NodeSpec, variable_of
+from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, reserve_port
 from peercron.embedded.peers import HTTP_OFFSET
 from peercron.errors import ConfigError, Problem
@@ -22,9 +21,9 @@ from peercron.system.net.address import beside, is_local, is_loopback, join_addr
 
 #: Without `peers`, the node tries this many ports. They stay below the first HTTP port.
 PORTS_MAX: Final = HTTP_OFFSET
-#: Default options of each node. The environment and `options` override them. `--remove-dead-after` removes members that
-#: never return. Otherwise they would pile up.
-DEFAULTS: Final = {"--log-level": "warning", "--remove-dead-after": "5m"}
+#: Default settings of an application's node, where they differ from a daemon's. The node waits for its runs within the
+#: application's `shutdown_timeout`, so its `stop_wait` is only a minimum.
+DEFAULTS: Final = {"log_level": "warning", "stop_wait": "1s"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,23 +109,27 @@ def can_listen(address: str) -> bool:
     return True
 
 
-def command_line(spec: NodeSpec, address: str, directory: Path, members_here: Sequence[str]) -> list[str]:
+def command_line(
+    spec: NodeSpec, address: str, directory: Path, members_here: Sequence[str], written: Container[str] = ()
+) -> list[str]:
     """Return the options of `peercron node` for the node at this address.
 
-    `members_here` has the addresses of the other members that release 0.3.0 has left on this host.
+    `members_here` has the addresses of the other members that release 0.3.0 has left on this host. `written` has the
+    keys of the user's settings, which a default must not override.
     """
-    words = ["--self", address, "--data-dir", str(directory)]
+    words = ["--data-dir", str(directory), *["--rejoin"] * ("rejoin" not in written)]
     if spec["expect"]:
-        words += ["--rejoin", "--peers", ",".join(spec["peers"]), "--expect", str(spec["expect"])]
+        words += ["--peers", ",".join(spec["peers"]), "--expect", str(spec["expect"])]
     elif not spec["is_one_host"]:
-        words += ["--rejoin", "--peers", ",".join(spec["peers"])]
+        words += ["--peers", ",".join(spec["peers"])]
     elif members_here:
-        words += ["--rejoin", "--join", ",".join(members_here)]
+        words += ["--join", ",".join(members_here)]
     else:
-        words += ["--rejoin", "--peers", address]
-    for flag, value in DEFAULTS.items():
-        if variable_of(flag) not in os.environ:
-            words += [flag, value]
+        words += ["--peers", address]
+    # Without `remove_dead_after`, members that never return would pile up.
+    for key, value in (DEFAULTS | {"self": address, "remove_dead_after": "5m"}).items():
+        if key not in written:
+            words += [f"--{key.replace('_', '-')}", value]
     return [*words, *(["--leave-on-terminate"] if spec["leaves"] else []), *spec["options"]]
 
 
@@ -144,9 +147,9 @@ def own_flags(words: Sequence[str]) -> dict[str, object]:
 
 
 def check_founder(spec: NodeSpec, settings: Settings) -> None:
-    """Raise ConfigError if `options` gives the new node of one host an address at which it cannot found its cluster."""
+    """Raise ConfigError if --self gives the new node of one host an address at which it cannot found its cluster."""
     address = settings.self_address
     if not spec["is_one_host"] or settings.join or address in settings.peers or read_member(settings.data_dir):
         return
     reason = "peers has only loopback addresses, so the application has one node, at the first of them"
-    raise ConfigError([Problem("options", f"{reason}; leave out --self, and make {address} the first of peers")])
+    raise ConfigError([Problem("--self", f"{reason}; leave out this setting, and make {address} the first of peers")])

@@ -23,11 +23,12 @@ from peercron.daemon.node_imports import import_node
 from peercron.daemon.node_record import record_of
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node import placement
-from peercron.embedded.host_node.connections import DEFAULT_VARIABLES, Connections
+from peercron.embedded.host_node.connections import Connections
 from peercron.embedded.host_node.environment import follow_environment
 from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward_log
 from peercron.embedded.host_node.other_members import OtherMembers, has_ended, is_in_use, old_members
 from peercron.embedded.peers import HTTP_OFFSET, url_scheme
+from peercron.embedded.settings import settings_of
 from peercron.errors import ConfigError
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.system.background_tasks import start_task
@@ -88,6 +89,7 @@ class HostNode:
         self._connections = Connections(spec, received, self._attached)
         follow_environment(self._attached)
         self._ports = placement.Ports()
+        self._written = settings_of(spec["options"], is_worker=False).keys()
         self._others = OtherMembers(lambda line: log.warning("other_member", extra={"line": line}))
         #: The addresses of `peers` that belong to this host, and the node's own directory.
         self._listed: list[str] = []
@@ -135,9 +137,10 @@ class HostNode:
 
     def _choose_settings(self) -> Settings:
         self._find_voters()
-        words = placement.command_line(self._spec, self._choose_address(), self._directory, [*self._voters.values()])
+        address, voters = self._choose_address(), [*self._voters.values()]
+        words = placement.command_line(self._spec, address, self._directory, voters, self._written)
         flags = self._read_options(words) if self._spec["options"] else placement.own_flags(words)
-        settings = replace(load(flags, DEFAULT_VARIABLES | os.environ), has_parent=True)
+        settings = replace(load(flags, os.environ), has_parent=True)
         placement.check_founder(self._spec, settings)
         self._record = self._record_of(settings)
         return settings
@@ -228,7 +231,7 @@ class HostNode:
         """Start another voter of this host, unless it runs already."""
         if not is_in_use(directory):
             members = [each for each in (self._record.address, *self._voters.values()) if each != address]
-            options = placement.command_line(self._spec, address, directory, members)
+            options = placement.command_line(self._spec, address, directory, members, self._written - {"self"})
             self._others.start(directory, options, rejoins=not self._spec["is_one_host"])
 
     async def _serve(self, running: RunningNode) -> None:

@@ -19,9 +19,11 @@ from peercron.client.node_directory import NodeRecord, write_record
 from peercron.core.names import DEFAULT_NAMESPACE
 from peercron.daemon.run_worker import run_until_stopped
 from peercron.daemon.signals import SignalHandlers, Signals
-from peercron.embedded.host_node.connections import DEFAULT_VARIABLES, Connections
+from peercron.embedded.host_node.connections import Connections
 from peercron.embedded.host_node.environment import follow_environment
 from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward_log
+from peercron.embedded.host_node.placement import DEFAULTS
+from peercron.embedded.settings import settings_of
 from peercron.errors import ConfigError, PeercronError, Problem, Refused
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import Executor, ImportedModule
@@ -116,9 +118,9 @@ class HostWorker:
         self._connections = Connections(spec, received, self._attached)
         follow_environment(self._attached)
         own = {"ephemeral": spec["leaves"], "data_dir": str(folder / "worker"), "import_env": ("*",)}
-        is_loud = flags["log_level"] or os.environ.get("PEERCRON_LOG_LEVEL")
-        flags = flags | own | ({} if is_loud else {"log_level": "warning"})
-        self._settings: WorkerSettings = replace(load_worker(flags, DEFAULT_VARIABLES | os.environ), has_parent=True)
+        written = settings_of(spec["options"], is_worker=True)
+        own |= {key: value for key, value in DEFAULTS.items() if not flags[key] and key not in written}
+        self._settings: WorkerSettings = replace(load_worker(flags | own, os.environ), has_parent=True)
         self._dependencies = WorkerDependencies(self._settings, attached=self._attached)
         #: Key -> "module:Class" of the jobs that the last import has defined. None: an import is going on.
         self._targets: dict[str, str] | None = {}
@@ -202,9 +204,6 @@ class HostWorker:
         for index, found in enumerate(modules, 1):
             targets |= await self._define(found, executor, [key for each in modules[index:] for key in each.targets()])
         self._targets = targets
-        for each in modules:
-            for text in (each.document or {}).get("warnings", ()):
-                log.warning("import_warning", extra={"reason": text})
 
     async def _define(self, found: ImportedModule, executor: Executor, kept: list[str]) -> dict[str, str]:
         """Define the jobs of a module, and return their targets. Later modules may take over the jobs in `kept`."""
@@ -274,8 +273,6 @@ class HostWorker:
                     skipped, module, executor, may_move=may_move, imported=self._imported, namespace=self._namespace
                 )
             ):
-                for text in answer.get("warnings", ()):
-                    log.warning("import_warning", extra={"reason": text})
                 self._waiting += [body] * any("group" in each for each in skipped)
                 keys = {each["job"] for each in skipped}
                 return {key: target for key, target in _targets_of(tables, self._namespace).items() if key not in keys}

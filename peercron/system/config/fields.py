@@ -370,6 +370,8 @@ WORKER_FIELDS = (
 #: still too large for every setting, so it is rejected later.
 NUMBER_DIGITS_MAX = 18
 CONFIG_VARIABLE = "PEERCRON_CONFIG"
+#: Matches the variables whose names come from a service of Kubernetes or Docker, or from the params of a run.
+_OF_OTHERS = "_PORT(_|$)|_SERVICE_|^PEERCRON_(ENV|PARAM|FROM)_"
 _SWITCH_WORDS = {
     "1": True,
     "true": True,
@@ -414,6 +416,13 @@ def gather(
                 problems.append(Problem(label, str(error)))
             break
     return values, problems
+
+
+def written_settings(
+    flags: Mapping[str, object], environ: Mapping[str, str], fields: tuple[Field, ...] = FIELDS
+) -> dict[str, Value]:
+    """Return the valid settings that do not come from a default."""
+    return {key: value for key, value in gather(flags, environ, fields)[0].items() if value.origin != "default"}
 
 
 def _candidates(
@@ -527,25 +536,18 @@ def _switch(raw: object) -> bool:
     raise ValueError(f"must be true or false, not {raw!r}")
 
 
-def misspelt_variables(environ: Mapping[str, str]) -> list[str]:
-    """Return a warning for each PEERCRON_* variable that looks like a misspelt setting.
+def misspelt_variables(environ: Mapping[str, str]) -> list[Problem]:
+    """Return a problem for each PEERCRON_* variable that is nearly the name of a setting.
 
-    Other unknown variables are ignored. Clients and jobs use PEERCRON_* variables too, and Kubernetes and Docker create
-    some from the name of a service.
+    Other unknown variables are allowed, because clients and jobs use PEERCRON_* variables too.
     """
-    known = [spec.variable for spec in (*FIELDS, *WORKER_FIELDS)]
-    names = (name for name in environ if name.startswith("PEERCRON_") and not _is_of_service(name, environ))
-    near = {name: get_close_matches(name, known, n=1, cutoff=0.9) for name in names}
+    known = [CONFIG_VARIABLE, *(spec.variable for spec in (*FIELDS, *WORKER_FIELDS))]
+    names = (name for name in environ if name.startswith("PEERCRON_") and environ[name] and name not in known)
     return [
-        f"unknown variable {name}; did you mean {found[0]}?"
-        for name, found in near.items()
-        if found and name not in known
+        Problem(name, f"unknown variable; unset it, or rename it to {near[0]}")
+        for name in names
+        if not re.search(_OF_OTHERS, name) and (near := get_close_matches(name, known, n=1, cutoff=0.9))
     ]
-
-
-def _is_of_service(name: str, environ: Mapping[str, str]) -> bool:
-    """Return whether Kubernetes has set this variable for a service, such as PEERCRON_PORT for `peercron`."""
-    return any(f"{name[: found.start()]}_SERVICE_HOST" in environ for found in re.finditer("_PORT|_SERVICE_", name))
 
 
 def nearest(word: str, known: list[str] | tuple[str, ...]) -> str:

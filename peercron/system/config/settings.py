@@ -72,17 +72,6 @@ DASHBOARD_URL_LENGTH_MAX = 200
 _DASHBOARD_URL = lazy_pattern(rf"(?=.{{,{DASHBOARD_URL_LENGTH_MAX}}}$)https?://[\w.:\[\]-]+(/[\w.~%/+-]*)?")
 
 
-@dataclass(frozen=True, slots=True)
-class SettingsWarning:
-    """A warning about settings that are allowed but unwise."""
-
-    code: str
-    text: str
-
-    def __str__(self) -> str:
-        return self.text
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
     """The settings of one node. Addresses have the form "host:port", with an IPv6 host in brackets."""
@@ -182,8 +171,8 @@ class Settings:
     log_job_output: bool = False
     #: Nodes with another cluster name are rejected even if they have the same secret.
     cluster: str = "peercron"
-    #: Warnings that the node logs when it starts.
-    warnings: tuple[SettingsWarning, ...] = ()
+    #: Weak points in the protection of the node. It logs them when it starts, and `doctor` shows them.
+    warnings: tuple[str, ...] = ()
     #: True: `self_address` is whichever address the host has towards the members, so it may change.
     finds_address: bool = False
     #: Why `self_address` is still empty, and all that depends on it is provisional. None after `load`.
@@ -295,21 +284,17 @@ def _is_on_loopback(address: str) -> bool:
 
 
 class ValueReader:
-    """Checks the raw values that nodes and workers share, and collects problems and warnings."""
+    """Checks the raw values that nodes and workers share, and collects problems."""
 
     def __init__(self, values: Mapping[str, Value], problems: list[Problem]) -> None:
         self.values = values
         self.problems = problems
-        self.warnings: list[SettingsWarning] = []
 
     def get(self, key: str) -> Any:
         return self.values[key].value
 
     def wrong(self, key: str, message: str) -> None:
         self.problems.append(Problem(self.values[key].label, message))
-
-    def warn(self, code: str, text: str) -> None:
-        self.warnings.append(SettingsWarning(code, text))
 
     def problems_with(self, key: str) -> bool:
         return any(problem.path == self.values[key].label for problem in self.problems)
@@ -351,7 +336,7 @@ class ValueReader:
             self.wrong("proxy", str(error))
             return ForwardProxy()
         if self.get("proxy") and not proxy.urls:
-            self.warn("no_proxy_variable", "--proxy env has no effect, because HTTPS_PROXY and HTTP_PROXY are not set")
+            self.wrong("proxy", "env needs HTTPS_PROXY or HTTP_PROXY; set one of them, or remove this setting")
         return proxy
 
     def smtp(self) -> str:
@@ -414,6 +399,7 @@ class _SettingsReader(ValueReader):
         super().__init__(values, problems)
         self.finder, self.read_secret = finder, read_secret
         self.missing_address: Problem | None = None
+        self.warnings: list[str] = []
 
     def settings(self, environ: Mapping[str, str], assumed: str) -> Settings:
         peers, join = self.peers(), self.join()
@@ -423,8 +409,9 @@ class _SettingsReader(ValueReader):
         exposed = [each for each in (*peers, *join, self_address, http) if each and not _is_on_loopback(each)]
         secret = self.secret(environ, exposed)
         data_dir = self.get("data_dir") or self.default_data_dir(name, self_address)
-        for text in misspelt_variables(environ):
-            self.warn("misspelt_variable", text)
+        if os.path.exists(data_dir / "node.start") and not os.path.exists(data_dir / "identity.json"):
+            self.wrong("data_dir", f"{data_dir} has the data of an application; give this node another folder")
+        self.problems += misspelt_variables(environ)
         tls = self.tls(secret, peers, data_dir, is_exposed=bool(exposed))
         seed, imports = self.existing("seed"), self.imports()
         if self.get("first_token") and secret is None and max(len(peers), self.get("expect")) > 1:
@@ -577,9 +564,8 @@ class _SettingsReader(ValueReader):
         secret = self.given_secret(environ)
         if secret is None and exposed and not self.problems_with("secret_file"):
             if self.get("insecure"):
-                self.warn(
-                    "no_secret",
-                    f"--insecure without a secret: anyone who can reach {', '.join(exposed)} has full access",
+                self.warnings.append(
+                    f"--insecure without a secret: anyone who can reach {', '.join(exposed)} has full access"
                 )
             else:
                 self.wrong(
@@ -588,8 +574,8 @@ class _SettingsReader(ValueReader):
                     "host (openssl rand -hex 32) and give --secret-file",
                 )
         if secret is not None and len(secret) < SECRET_BYTES_ADVISED:
-            self.warn(
-                "short_secret", f"the secret is short: use at least {SECRET_BYTES_ADVISED} bytes, which resist guessing"
+            self.warnings.append(
+                f"the secret is short: use at least {SECRET_BYTES_ADVISED} bytes, which resist guessing"
             )
         return secret
 
@@ -615,7 +601,7 @@ class _SettingsReader(ValueReader):
             self.wrong("second_secret_file", "has the same secret as --secret-file; give the old one and the new one")
         if second is not None:
             advice = "remove --second-secret-file as the last step of changing the secret"
-            self.warn("second_secret", f"this node accepts two secrets; {advice}")
+            self.warnings.append(f"this node accepts two secrets; {advice}")
         return second
 
     def secret_in(self, key: str) -> bytes | None:
@@ -633,7 +619,7 @@ class _SettingsReader(ValueReader):
             self.wrong(key, f"{path} is empty")
             return None
         if warning:
-            self.warn("readable_secret", warning)
+            self.warnings.append(warning)
         return secret
 
     def tls(self, secret: bytes | None, peers: tuple[str, ...], data_dir: Path, *, is_exposed: bool) -> dict[str, Any]:

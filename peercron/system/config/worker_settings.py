@@ -22,7 +22,6 @@ from peercron.system.config.settings import (
     KEEP_OUTPUT_MS_MIN,
     OUTPUT_BYTES_MAX,
     OUTPUT_BYTES_MAX_MIN,
-    SettingsWarning,
     ValueReader,
 )
 from peercron.system.host.private_files import cannot_read
@@ -75,7 +74,6 @@ class WorkerSettings:
     log_format: str = "text"
     log_level: str = "info"
     log_job_output: bool = False
-    warnings: tuple[SettingsWarning, ...] = ()
 
     def read_token(self) -> str:
         """Return the worker token, or "" if there is none. Raises ConfigError if it is unreadable."""
@@ -99,8 +97,7 @@ def load_worker(flags: Mapping[str, object], environ: Mapping[str, str]) -> Work
     ephemeral = read.get("ephemeral")
     name = read.checked_name(read.get("name") or _default_name(ephemeral=ephemeral))
     usual_dir = Path(tempfile.gettempdir()) if ephemeral else Path("peercron-data") / name
-    for text in misspelt_variables(environ):
-        read.warn("misspelt_variable", text)
+    read.problems += misspelt_variables(environ)
     settings = WorkerSettings(
         addresses=(),
         name=name,
@@ -119,7 +116,6 @@ def load_worker(flags: Mapping[str, object], environ: Mapping[str, str]) -> Work
         proxy=read.proxy(environ),
         **{key: read.get(key) for key in ("token_file", "insecure", "ephemeral", "dc", "import_env")},
         **{key: read.get(key) for key in ("guardian_socket", "log_format", "log_level", "log_job_output")},
-        warnings=tuple(read.warnings),
     )
     settings = replace(settings, addresses=_addresses(read, settings))
     if read.problems:

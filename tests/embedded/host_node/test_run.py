@@ -44,3 +44,15 @@ async def test_a_node_with_data_may_move_to_another_address(tmp_path):
 def test_the_node_reads_its_own_flags_as_the_command_line_does(tmp_path, more, members_here):
     words = command_line(spec([FIRST, SECOND], ()) | more, FIRST, tmp_path / "--odd", members_here)
     assert own_flags(words) == {key: value for key, value in read_options(words).items() if value not in (None, ())}
+
+
+async def test_variables_and_the_file_override_the_defaults_of_an_application(tmp_path, monkeypatch):
+    usual = await settings_of(tmp_path)
+    assert (usual.log_level, usual.stop_wait_ms, usual.remove_dead_after_ms) == ("warning", 1_000, 300_000)
+    assert usual.rejoin
+    (tmp_path / "node.toml").write_text('log_level = "info"\nstop_wait = "9s"\nremove_dead_after = "1h"')
+    for name, value in {"CONFIG": tmp_path / "node.toml", "REJOIN": 0, "NAME": "web", "SELF": FIRST}.items():
+        monkeypatch.setenv(f"PEERCRON_{name}", str(value))
+    own = await settings_of(tmp_path)
+    assert (own.log_level, own.stop_wait_ms, own.remove_dead_after_ms) == ("info", 9_000, 3_600_000)
+    assert (own.rejoin, own.name, own.origins["self"]) == (False, "web", "environment PEERCRON_SELF")

@@ -192,7 +192,7 @@ def test_a_secret_is_required_for_http_beyond_loopback_too() -> None:
 
 def test_insecure_causes_a_warning() -> None:
     settings = configure(peers="a:7400", insecure=True, local=("a",))
-    assert "no_secret" in [warning.code for warning in settings.warnings]
+    assert any("without a secret" in warning for warning in settings.warnings)
 
 
 def test_a_secret_can_come_from_the_environment(secret_file: str) -> None:
@@ -234,8 +234,8 @@ def test_weak_secrets_cause_warnings(tmp_path: Path) -> None:
     (tmp_path / "short").write_text("short")
     (tmp_path / "short").chmod(0o644)
     warnings = configure(peers="a:1", local=("a",), secret_file=str(tmp_path / "short"), tls="off").warnings
-    assert any("short" in warning.text for warning in warnings)
-    assert any("every user" in warning.text for warning in warnings)
+    assert any("is short" in warning for warning in warnings)
+    assert any("every user" in warning for warning in warnings)
 
 
 def test_imports_are_module_names() -> None:
@@ -279,11 +279,25 @@ def test_an_empty_variable_counts_as_not_set() -> None:
     assert (settings.dc, settings.insecure) == ("", False)
 
 
-def test_a_misspelt_variable_causes_a_warning() -> None:
-    environ = {"PEERCRON_DATADIR": "x", "PEERCRON_ADDR": "x", "PEERCRON_JOB": "x", "PEERCRON_PORT_7400_TCP": "x"}
-    settings = configure(environ, peers="127.0.0.1:1", self="127.0.0.1:1")
-    (warning,) = settings.warnings
-    assert warning.text == "unknown variable PEERCRON_DATADIR; did you mean PEERCRON_DATA_DIR?"
+def test_a_misspelt_variable_is_refused() -> None:
+    others = dict.fromkeys(("PEERCRON_ADDR", "PEERCRON_JOB", "PEERCRON_PORT", "PEERCRON_PORT_7400_TCP"), "x")
+    with pytest.raises(ConfigError) as caught:
+        configure(others | {"PEERCRON_DATADIR": "x", "PEERCRON_IMPRT": ""}, peers="127.0.0.1:1", self="127.0.0.1:1")
+    assert str(caught.value) == "PEERCRON_DATADIR: unknown variable; unset it, or rename it to PEERCRON_DATA_DIR"
+
+
+def test_the_proxy_of_the_environment_must_be_there() -> None:
+    flags = {"peers": "127.0.0.1:1", "self": "127.0.0.1:1", "proxy": "env"}
+    assert configure({"https_proxy": "http://proxy:3128"}, **flags).proxy.urls
+    assert "needs HTTPS_PROXY or HTTP_PROXY" in problems(**flags)["--proxy"]
+
+
+def test_a_new_node_keeps_out_of_the_data_directory_of_an_application(tmp_path: Path) -> None:
+    flags = {"peers": "127.0.0.1:1", "self": "127.0.0.1:1", "data_dir": str(tmp_path)}
+    (tmp_path / "node.start").touch()
+    assert "the data of an application" in problems(**flags)["--data-dir"]
+    (tmp_path / "identity.json").touch()
+    assert configure(**flags).data_dir == tmp_path
 
 
 def test_an_unknown_key_gets_a_suggestion(tmp_path: Path) -> None:

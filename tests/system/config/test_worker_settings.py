@@ -24,9 +24,9 @@ def test_ephemeral_workers_get_their_own_names_and_wait_a_minute():
     assert (first.stop_wait_ms, second.stop_wait_ms) == (60_000, 1_000)
 
 
-def test_the_variables_of_the_image_and_of_kubernetes_cause_no_warning():
+def test_the_variables_of_the_image_and_of_kubernetes_are_accepted():
     environ = {"PEERCRON_HTTP": ":8400", "PEERCRON_PORT": "tcp://10.0.0.1:8400", "PEERCRON_SERVICE_HOST": "10.0.0.1"}
-    assert not load_worker({"addr": "http://a", "insecure": True}, environ).warnings
+    assert load_worker({"addr": "http://a", "insecure": True}, environ).addresses
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,7 @@ def become(monkeypatch: pytest.MonkeyPatch, user: int, *groups: int) -> None:
 
 def advice(file: Path) -> list[str]:
     warnings = load({"peers": "127.0.0.1:7400", "secret_file": str(file)}, {}).warnings
-    return [each.text.partition("; ")[2] for each in warnings if each.code == "readable_secret"]
+    return [each.partition("; ")[2] for each in warnings if each.startswith("every user")]
 
 
 def test_the_advice_for_a_readable_secret_leaves_the_node_its_access(file, monkeypatch):

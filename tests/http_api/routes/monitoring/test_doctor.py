@@ -18,7 +18,6 @@ from peercron.doctor.node import host as disk_findings
 from peercron.doctor.node import node as node_findings
 from peercron.http_api.routes.monitoring import doctor
 from peercron.http_api.routes.monitoring.doctor import FINDINGS_PER_CHECK
-from peercron.system.config.settings import SettingsWarning
 from peercron.system.telemetry.counters import Gauges
 from tests.http_api.conftest import NOW_MS, Site
 
@@ -140,9 +139,7 @@ async def test_a_failed_readiness_check_gives_one_finding(site: Site) -> None:
 
 
 async def test_insecure_settings_are_found(site: Site) -> None:
-    site.node.settings = replace(
-        site.node.settings, warnings=(SettingsWarning("no_secret", "no secret"),), durability="memory"
-    )
+    site.node.settings = replace(site.node.settings, warnings=("no secret",), durability="memory")
     assert await found(site) == {"insecure": "warning", "not_durable": "warning"}
 
 
