@@ -226,9 +226,7 @@ class ApplicationJobs:
                 attempt.is_forgotten = True
                 self._drop_if_done(attempt)
             case messages.Describe():
-                found = [
-                    self._modules.describe(module, message.keys, sources=message.sources) for module in message.modules
-                ]
+                found = [self._modules.describe(module, sources=message.sources) for module in message.modules]
                 self._send(messages.Described(found))
             case messages.Imported():
                 self._imported_s = message.loaded_s
@@ -324,6 +322,7 @@ class ApplicationJobs:
         assert kind is not None
         try:
             attempt.mask_references(launch)
+            _check_process(launch)
             client = ClusterClient(variables, work["ca"], waits_for_cluster=work["waits_for_cluster"])
             context = context_from(variables, work, client)
         except Exception as error:  # noqa: BLE001 - for example a missing secret; the node must get an end
@@ -394,6 +393,21 @@ class ApplicationJobs:
         reason = reasons.with_warning(reason, f"output lost: {error}" if error else "")
         self._report(attempt, replace(ended, reason=reason, output_tail=tail, finished_ms=SystemClock().wall_ms()))
         self._drop_if_done(attempt)
+
+
+def _check_process(launch: Any) -> None:
+    """Raise ValueError if the job's variables or its directory are not those of this process, which cannot change.
+
+    Such a job runs here only in the scheduler for development, or if a file gives these keys to a class that insists.
+    """
+    differing = [name for name, _, value in launch["env"] if os.environ.get(name) != value]
+    if launch["cwd"] and os.path.realpath(launch["cwd"]) != os.getcwd():
+        differing.append("cwd")
+    if differing:
+        advice = "start the application with the job's values, or give the job a process of its own, on Linux"
+        raise ValueError(
+            f"the job runs in the application's process, which has another {', '.join(differing)}; {advice}"
+        )
 
 
 def _advice(attempt: int) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import sys
 import time
@@ -13,8 +12,10 @@ from typing import Any
 
 from peercron.client.launcher.node_process import interpreter
 from peercron.clock import SystemClock
+from peercron.errors import ConfigError, Problem
 from peercron.execution.attached.declarations import Declaration, InProcessJob
 from peercron.jobs import class_loader, registry
+from peercron.jobs.definition_checks import same_name
 from peercron.jobs.job_class import Job, is_coroutine, runs_in_application
 from peercron.jobs.package_modules import import_parts, loaded_parts
 from peercron.jobs.registry import MAIN_NAMES
@@ -23,8 +24,6 @@ from peercron.jobs.registry import MAIN_NAMES
 IMPORT_WAIT_S, POLL_S = 3.0, 0.01
 #: Jobs that are defined late make a process newer only by this. It must not overtake one with newer code.
 LATE_STEP_S = 1e-6
-
-log = logging.getLogger(__name__)
 
 
 class JobModules:
@@ -35,6 +34,9 @@ class JobModules:
         main: the name by which other processes import this program's main module, or "" if they cannot.
         in_process: import the modules here, and run their jobs here unless they need a process of their own.
         runs_all: also run those here, because the system has no class processes.
+
+    Raises:
+        ConfigError: a job of a module that is loaded already cannot run as it is written.
     """
 
     def __init__(self, modules: Sequence[str], *, main: str, in_process: bool, runs_all: bool = False) -> None:
@@ -50,8 +52,29 @@ class JobModules:
         #: The registered jobs that the last `load` has seen. None: a `load` is due or going on.
         self._seen: set[type[Job]] | None = None
         self._targets: set[str] = set()
-        self._logged: set[str] = set()
         registry.cover(self._names)
+        self._check_loaded()
+
+    def _check_loaded(self) -> None:
+        """Raise ConfigError for the jobs of the loaded modules. The node refuses those that come later."""
+        loaded = [module for name in self._names if (module := self._module(name)) is not None]
+        problems, first = list[Problem](), dict[str, type[Job]]()
+        for kind in dict.fromkeys(kind for module in loaded for kind in class_loader.job_classes(module)):
+            rival = first.setdefault(registry.key_of(kind), kind)
+            if registry.target_of(rival) != registry.target_of(kind):
+                problems.append(same_name(registry.path_of(rival), kind))
+            try:
+                class_loader.job_table(kind, runs_here=self._runs_here(kind))
+            except ConfigError as error:
+                problems += error.problems
+        if problems:
+            raise ConfigError(problems)
+
+    def check_late_job(self, kind: type[Job]) -> None:
+        """Raise ConfigError for a new job that could not run. The node may never hear of it, and so not refuse it."""
+        is_ours = any(registry.is_within(registry.import_name(registry.home_of(kind)), name) for name in self._names)
+        if is_ours and not self._runs_here(kind) and (problems := class_loader.unreachable(kind)):
+            raise ConfigError(problems)
 
     @property
     def is_loading(self) -> bool:
@@ -79,37 +102,10 @@ class JobModules:
             seen.update(registry.all_jobs())
             loaded = {name: module for name in self._names if (module := self._module(name)) is not None}
             kinds = [kind for module in loaded.values() for kind in class_loader.job_classes(module)]
-            self._log_problems(list(loaded.values()), kinds)
             self._declaration = self._declare(loaded, kinds)
         finally:
             self._seen = seen
         return self._declaration
-
-    def _log_problems(self, modules: list[ModuleType], kinds: list[type[Job]]) -> None:
-        """Log once what only this process can know. The node logs the jobs that it refuses."""
-        texts = []
-        for kind in class_loader.uncovered_jobs():
-            advice = f'add "{registry.import_name(registry.home_of(kind))}" to jobs=[…], unless other processes run it'
-            texts.append(f"{registry.target_of(kind)} does not run here, because jobs=[…] lacks its module: {advice}")
-        if self._in_process:
-            texts += [text for kind in kinds for text in class_loader.warnings_of(kind)]
-            texts += [text for module in modules for text in class_loader.unnamed(module)]
-        else:
-            advice = "define it at the top level, or start the Node with in_process=True"
-            texts += [
-                f"{kind.__module__}:{kind.__qualname__} does not run: {class_loader.NOT_MADE_BY_IMPORT}: {advice}"
-                for kind in kinds
-                if not registry.is_made_by_import(kind, registry.home_of(kind))
-            ]
-        late = [kind for kind in kinds if self._declaration and registry.target_of(kind) not in self._targets]
-        if late and self._in_process:
-            names = ", ".join(registry.key_of(kind).removeprefix("default/") for kind in late)
-            advice = "start peercron after all jobs are defined"
-            texts.append(f"{names}: defined after the start of peercron, so each start may lose the history: {advice}")
-        for text in dict.fromkeys(texts):
-            if text not in self._logged:
-                self._logged.add(text)
-                log.warning("%s", text)
 
     def _declare(self, loaded: dict[str, ModuleType], kinds: list[type[Job]]) -> Declaration:
         jobs = {
@@ -135,14 +131,14 @@ class JobModules:
             changed_s=SystemClock().monotonic() - (SystemClock().wall_ms() / 1_000 - _last_change()),
         )
 
-    def describe(self, name: str, keys: Sequence[str], *, sources: bool = False) -> dict[str, Any]:
-        """Return the fields of `execution.interfaces.ImportedModule`. `keys` are the keys of a job in jobs.toml."""
+    def describe(self, name: str, *, sources: bool = False) -> dict[str, Any]:
+        """Return the fields of `execution.interfaces.ImportedModule`."""
         if name in self._problems:
             return {"module": name, **self._problems[name]}
         try:
             module = self._module(name) or class_loader.import_user_module(name)
             failed = self._failed.get(name)
-            document = class_loader.document_of(module, name, keys, failed=failed, runs_here=self._runs_here)
+            document = class_loader.document_of(module, name, failed=failed, runs_here=self._runs_here)
         except Exception as error:  # noqa: BLE001 - an attribute of a job may be code of the application
             return {"module": name, **class_loader.import_problem(error)}
         more = {"sources": class_loader.source_checksums(module)} if sources else {}

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from peercron.embedded.job_modules import JobModules
-from peercron.jobs import registry
+from peercron.jobs import Job, registry
 from peercron.system.background_tasks import start_task
 
 #: The jobs that are defined within this time are declared together.
@@ -20,7 +20,8 @@ def follow_late_jobs(modules: JobModules, declare: Callable[[], Awaitable[None]]
     """Call `declare` in this event loop whenever the modules have a job that their last `load` has not seen."""
     loop, defined = asyncio.get_running_loop(), asyncio.Event()
 
-    def wake() -> None:
+    def wake(kind: type[Job]) -> None:
+        modules.check_late_job(kind)
         with suppress(RuntimeError):  # the loop is closed
             loop.call_soon_threadsafe(defined.set)
 

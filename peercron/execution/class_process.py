@@ -54,7 +54,7 @@ from peercron.execution.job_classes.process_state import ProcessState
 from peercron.execution.job_classes.thread_locals import watch_thread_locals
 from peercron.execution.job_classes.work import result_of
 from peercron.execution.reasons import NOT_AN_APPLICATION
-from peercron.jobs import class_loader
+from peercron.jobs import class_loader, definition_checks
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.context import RunContext
 from peercron.jobs.error_scopes import own_error_scope, track_failure
@@ -135,6 +135,7 @@ def main(modules: list[str]) -> NoReturn:
     logs, own = JobLogging(), ProcessExit(shepherd.send)
     watch_thread_locals()
     keep_term_from_children()
+    definition_checks.RAISES = False
     for module in modules:
         logs.begin(module)
         with contextlib.suppress(Exception):  # an attempt that needs the module imports it again, and gets the error

@@ -1,57 +1,51 @@
 """Reads the keys of a job from the keywords of its decorator, or from the attributes of its class.
 
-Each keyword has an effect or gets a warning. A class may also have attributes of its own. One of them gets a warning
-only if it looks like a key, and no method of the class reads it.
+A class may have attributes of its own: methods, and names that are neither a key nor easily taken for one.
 """
 
 from __future__ import annotations
 
-import inspect
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
 from functools import cached_property
-from types import CodeType, FunctionType
+from types import FunctionType
 from typing import Any, Final
+from zoneinfo import ZoneInfo
 
 from peercron.errors import ConfigError, Problem
-from peercron.jobs.foreign_keys import ADVICE, advice_for
+from peercron.jobs.foreign_keys import OF_TASK_CLASSES, advice_for
+from peercron.jobs.interfaces import forbids_retries
 from peercron.jobs.job_class import OWN_PROCESS_KEYS, Job, name_of
-from peercron.jobs.keys import LATER_KEYS, NOT_ATTRIBUTES, UNASKED_KEYS, JobKeys
+from peercron.jobs.keys import NOT_ATTRIBUTES, JobKeys
+from peercron.jobs.outer_decorators import SKIPS_DECORATOR, is_wrapped
+from peercron.jobs.registry import path_of
 from peercron.system.serialization.json_conversion import definition_json
 
 #: The default of `timeout` for jobs that run in the process of an application.
 IN_PROCESS_TIMEOUT = "1m"
-_PARALLEL_KEYS: Final = ("max_failures", "shards")
-#: Key -> the key without which it has no effect, and what to write then.
-_NEEDED_KEYS: Final = {
-    "priority": ("pool", f'it needs pool="NAME"; or {ADVICE["at_front"]}'),
-    "lock_per": ("lock", 'it needs lock="NAME"'),
-}
 _KEYS: Final = tuple(JobKeys.__annotations__)
-#: A name that is this similar to a key is refused as its typo. A less similar one only gets a hint.
+#: An attribute that is this similar to a key is refused as its typo. A less similar keyword gets a hint.
 TYPO_SIMILARITY, HINT_SIMILARITY = 0.85, 0.8
+_METHODS: Final = FunctionType | classmethod | staticmethod | property | cached_property
 
 
-def job_keys(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
-    """Return the attributes of a class that are keys of jobs.toml. Raises ConfigError with all problems.
+def job_keys(kind: type[Job]) -> dict[str, Any]:
+    """Return the keys of a job as jobs.toml has them. Raises ConfigError with all problems.
 
-    An application gets the `keys` from its node, which saves it the memory of their declarations.
+    The node checks the values, as it does for a file. That saves an application the memory of their declarations.
     """
-    if not keys:  # imported here, because attempts do not need it, and start faster without it
-        from peercron.formats.jobspec.schema import JOB_KEYS
-
-        keys = JOB_KEYS
-    keys = (*keys, *UNASKED_KEYS)
-    path = f"{kind.__module__}:{kind.__qualname__}"
-    typos = [(name, key) for name in _meant_as_keys(kind) if (key := _misspelt_key(name))]
-    problems = [Problem(path, f"unknown key {name}; did you mean {key}?") for name, key in typos]
+    path, problems = path_of(kind), key_problems(kind)
     if kind.run is Job.run:
         problems.append(Problem(path, "has no run(self, ctx)"))
-    values = {key: getattr(kind, key) for key in keys if key not in NOT_ATTRIBUTES and _is_set(kind, key)}
-    if kind.in_process is True:
+    if is_wrapped(kind):
+        problems.append(Problem(path, SKIPS_DECORATOR))
+    values = {name: value for name, value in _attributes(kind).items() if name in _KEYS and value is not None}
+    if values.pop("in_process", None):
         values.setdefault("timeout", IN_PROCESS_TIMEOUT)
-    found: dict[str, Any] = {"name": name_of(kind)}
-    for key, value in values.items():
+    if isinstance(zone := values.get("timezone"), ZoneInfo) and zone.key:
+        values["timezone"] = zone.key
+    found: dict[str, Any] = {}
+    for key, value in (values | {"name": name_of(kind)}).items():
         try:
             found |= definition_json({key: value})
         except (TypeError, ValueError) as error:
@@ -60,12 +54,80 @@ def job_keys(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
         problems.append(Problem(path, problem))
     if problems:
         raise ConfigError(problems)
+    return _without_retries(found) if forbids_retries(found.get("retry")) else found
+
+
+def key_problems(kind: type[Job]) -> list[Problem]:
+    """Return a problem for each keyword or attribute that is meant as a key, and could have no effect."""
+    values = _attributes(kind)
+    texts = [_unknown_key(kind, name, values) for name in vars(kind).get("_keywords", values) if name not in _KEYS]
+    return [Problem(path_of(kind), text) for text in (*texts, *_conflicts(kind, values)) if text]
+
+
+def _attributes(kind: type[Job]) -> dict[str, Any]:
+    """Return the public attributes of a class that are no methods, with `tz` as `timezone`."""
+    found: dict[str, Any] = {}
+    for base in reversed([each for each in kind.__mro__ if each not in Job.__mro__]):
+        for name, value in vars(base).items():
+            if name.startswith("_") or (isinstance(value, _METHODS) and name not in _keywords(kind)):
+                found.pop(name, None)
+            elif name not in ("tz", "timezone"):
+                found[name] = getattr(kind, name) if name in _KEYS else value
+            else:
+                found["timezone"] = vars(base).get("timezone") or vars(base).get("tz")
     return found
+
+
+def _keywords(kind: type[Job]) -> tuple[str, ...]:
+    """Return the keywords of the decorator that has made a class."""
+    return tuple(vars(kind).get("_keywords", ()))
+
+
+def _unknown_key(kind: type[Job], name: str, values: Mapping[str, object]) -> str:
+    """Return what to write instead of a name that is no key, or "" if it is an attribute of the class's own."""
+    if _keywords(kind):
+        near, if_own = get_close_matches(name, _KEYS, n=1, cutoff=HINT_SIMILARITY), ""
+    else:  # a longer word, such as `users`, is no typo
+        near = get_close_matches(name, [key for key in _KEYS if key not in name], n=1, cutoff=TYPO_SIMILARITY)
+        if_own = f"call it _{name} if it is the class's own"
+        if not near and name not in OF_TASK_CLASSES and name not in NOT_ATTRIBUTES:
+            return ""
+    advice = advice_for(name, values) or (f"did you mean {near[0]}?" if near else "remove it")
+    return f"{name}: a Python job has no such key; {advice}" + f" ({if_own})" * bool(if_own)
+
+
+def _conflicts(kind: type[Job], values: Mapping[str, Any]) -> Iterator[str]:
+    if any(vars(base).get("tz") and vars(base).get("timezone") for base in kind.__mro__):
+        yield "tz: is another name of timezone; write only one of them"
+    if not isinstance(kind.in_process, bool | None):
+        yield "in_process: must be True or False"
+    for key in OWN_PROCESS_KEYS if kind.in_process is True else ():
+        if (value := values.get(key)) is not None and not (key == "env" and _names_own_variables(value)):
+            yield f"{key}: needs a process of the job's own; leave out in_process=True, or {key}"
+
+
+def _names_own_variables(env: object) -> bool:
+    """Return whether `env` is like {"TOKEN": {"env": "TOKEN"}}, which the application has already, and then masks."""
+    return isinstance(env, Mapping) and all(
+        isinstance(value, Mapping) and value.get("env") == name for name, value in env.items()
+    )
+
+
+def _without_retries(table: dict[str, Any]) -> dict[str, Any]:
+    """Make an exception, which has the exit code 1, final for any item. Otherwise the queue would deliver it again."""
+    codes, has_items = table.get("exit_codes", {}), "queue" in table or table.get("mode") == "queue"
+    if has_items and isinstance(codes, dict) and "retry" not in codes:
+        table["exit_codes"] = {"no_retry": [1], **codes}
+    return table | {"retry": table["retry"] or 0}
+
+
+def _element(table: dict[str, Any]) -> object:
+    return each.get("param") if isinstance(each := table.get("for_each"), dict) else None
 
 
 def _flaw_of_element(kind: type[Job], table: dict[str, Any]) -> str:
     """Return what to write if the param of `for_each` cannot reach the job's function, or else ""."""
-    name = table.get("for_each", {}).get("param")
+    name = _element(table)
     if not isinstance(name, str) or not _keywords(kind) or vars(kind)["_parameters"].can_receive(name):
         return ""
     advice = "add it or a parameter ctx, or name another param"
@@ -78,105 +140,16 @@ def _add_param_of_lock(kind: type[Job], table: dict[str, Any]) -> str:
     Returns what to write if there is none, or else "".
     """
     name, params = table.get("lock_per"), table.get("params", {})
-    if not name or not _keywords(kind) or not isinstance(params, dict) or "declared_params" in table:
+    if (
+        not (isinstance(name, str) and "lock" in table and _keywords(kind))
+        or not isinstance(params, dict)
+        or "declared_params" in table
+    ):
         return ""
-    if name in params or name == table.get("for_each", {}).get("param"):
+    if name in params or name == _element(table):
         return ""
     if (default := vars(kind)["_parameters"].defaults().params.get(name)) is None:
         advice = f'write params={{"{name}": …}}, or declared_params={{"{name}": {{"required": True}}}}'
         return f"lock_per: param {name} may have no value; {advice}; for calls, write using(group=…) instead"
     table["params"] = params | {name: default}
     return ""
-
-
-def key_warnings(kind: type[Job]) -> Iterator[str]:
-    """Yield a sentence for each keyword or attribute that is meant as a key, but has no effect."""
-    for name in _meant_as_keys(kind):
-        if why := _why_no_effect(kind, name):
-            yield f"{name} has no effect: {why}"
-
-
-def _why_no_effect(kind: type[Job], name: str) -> str:
-    value = inspect.getattr_static(kind, name)
-    if name == "in_process":
-        return "" if isinstance(value, bool | None) else "it must be True or False"
-    if name in ("name", "abstract") or _misspelt_key(name) or (name in _KEYS and value is None):
-        return ""
-    if name == "time_limit" and type(soft := getattr(kind, "soft_time_limit", None)) is int and type(value) is int:
-        return f'write kill_grace="{max(0, value - soft)}s", the time from soft_time_limit to it'
-    if name not in _KEYS:
-        near = get_close_matches(name, _KEYS, n=1, cutoff=HINT_SIMILARITY)
-        hint = f"did you mean {near[0]}?" if near else ""
-        return advice_for(name, value) or hint or ("a Python job has no such key" if name in _keywords(kind) else "")
-    if _is_set(kind, name):
-        is_idle = kind.in_process is True and name in (*OWN_PROCESS_KEYS, "env_file")
-        return "it needs a process of the job's own; leave out in_process=True" if is_idle else ""
-    return _unmet_need(kind, name) or (f"it must be {LATER_KEYS[name].form}" if name in LATER_KEYS else "")
-
-
-def _unmet_need(kind: type[Job], key: str) -> str:
-    """Return which other key the job must have for this one to take effect, or "" if it lacks none."""
-    if key in _PARALLEL_KEYS and getattr(kind, "mode", None) != "parallel" and not _is_set(kind, "for_each"):
-        return 'it needs mode="parallel"'
-    needed, advice = _NEEDED_KEYS.get(key, ("", ""))
-    return advice if needed and not (_is_set(kind, needed) and getattr(kind, needed)) else ""
-
-
-def _is_set(kind: type[Job], key: str) -> bool:
-    """Return whether the attribute with the name of this key is a setting of the job, and not the class's own."""
-    value, is_keyword = getattr(kind, key, None), key in _keywords(kind)
-    if value is None or (not is_keyword and _is_method(inspect.getattr_static(kind, key, None))):
-        return False
-    # An older class may have a number `priority`, such as that of the mails that its methods send.
-    if _unmet_need(kind, key) or (key == "priority" and key not in _meant_as_keys(kind)):
-        return False
-    if (later := LATER_KEYS.get(key)) is None or later.fits(value):
-        return True
-    return is_keyword and later.fits_keyword is not None and later.fits_keyword(value)
-
-
-def _keywords(kind: type[Job]) -> tuple[str, ...]:
-    """Return the keywords of the decorator that has made a class."""
-    return tuple(vars(kind).get("_keywords", ()))
-
-
-def _meant_as_keys(kind: type[Job]) -> list[str]:
-    """Return the keywords of a decorator, or the public attributes of a class that none of its methods reads."""
-    if "_keywords" in vars(kind):
-        return list(_keywords(kind))
-    own = {
-        name: each for base in reversed(kind.__mro__) if base not in Job.__mro__ for name, each in vars(base).items()
-    }
-    read = {name for each in own.values() if (code := _code_of(each)) is not None for name in _names_in(code)}
-    return [
-        name for name, each in own.items() if not name.startswith("_") and name not in read and not _is_method(each)
-    ]
-
-
-def _is_method(attribute: object) -> bool:
-    return isinstance(attribute, FunctionType | classmethod | staticmethod | property | cached_property)
-
-
-def _code_of(attribute: object) -> CodeType | None:
-    if not _is_method(attribute):
-        return None
-    function: Any = next(filter(None, (getattr(attribute, name, None) for name in ("fget", "func"))), attribute)
-    return getattr(inspect.unwrap(function), "__code__", None)
-
-
-def _names_in(code: CodeType) -> Iterator[str]:
-    yield from code.co_names
-    for inner in code.co_consts:
-        if isinstance(inner, CodeType):
-            yield from _names_in(inner)
-
-
-def _misspelt_key(name: str) -> str:
-    """Return the key of which a name is clearly a typo, or "". Without this key, the job would run by other rules.
-
-    A class may be older than LATER_KEYS, so these do not count. Neither does a longer word, such as `users`.
-    """
-    if name in _KEYS or name in ADVICE:
-        return ""
-    early = [key for key in _KEYS if key not in LATER_KEYS and key not in name and key != "in_process"]
-    return next(iter(get_close_matches(name, early, n=1, cutoff=TYPO_SIMILARITY)), "")

@@ -7,8 +7,7 @@ jobs.toml with the owner "import:MODULE", and with the further keys that `node.p
 from __future__ import annotations
 
 import importlib
-import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 from types import ModuleType
 from typing import Any
 
@@ -17,7 +16,7 @@ from peercron.core.names import IMPORT_OWNER
 from peercron.errors import ConfigError, Problem
 from peercron.jobs import registry
 from peercron.jobs.class_keys import job_keys as job_keys
-from peercron.jobs.class_keys import key_warnings
+from peercron.jobs.definition_checks import same_name
 from peercron.jobs.django_setup import set_up_django
 from peercron.jobs.job_class import Job, describe_error, name_of
 from peercron.jobs.package_modules import import_parts, loaded_parts
@@ -25,7 +24,6 @@ from peercron.jobs.tracebacks import format_traceback
 
 #: When a module cannot be imported, at most this many characters from the end of the traceback are kept.
 TRACEBACK_CHARS_MAX = 4_000
-NOT_MADE_BY_IMPORT = "a process of its own cannot find it, because importing its module does not define it"
 
 
 class JobClassNotFound(Exception):
@@ -67,43 +65,35 @@ def document(module: str) -> dict[str, Any]:
     """Import a module or a package, and return its jobs as the content of a jobs.toml."""
     registry.cover([module])
     imported = import_user_module(module)
-    found = document_of(imported, module, failed=import_parts(imported))
-    kinds = job_classes(imported)
-    remarks = {
-        "warnings": [
-            *(text for kind in kinds for text in warnings_of(kind)),
-            *unnamed(imported),
-        ],
-        "outside": {registry.key_of(kind): registry.target_of(kind) for kind in uncovered_jobs()},
-    }
-    return found | {key: value for key, value in remarks.items() if value}
+    return document_of(imported, module, failed=import_parts(imported))
 
 
 def document_of(
     module: ModuleType,
     name: str,
-    keys: Iterable[str] = (),
     *,
     failed: dict[str, str] | None = None,
     runs_here: Callable[[type[Job]], bool] = lambda _: False,
 ) -> dict[str, Any]:
     """Return the jobs of a loaded module that other processes import as `name`.
 
-    For `keys`, see `job_keys`. `failed` has the modules of a package that cannot be imported, each with the reason.
+    `failed` has the modules of a package that cannot be imported, each with the reason.
     `runs_here` returns whether this process runs a job, so that no other has to find it.
     """
     tables, parameters = [], dict[str, list[str]]()
     for kind in job_classes(module):
         try:
-            tables.append(job_table(kind, keys, runs_here=runs_here(kind)))
+            tables.append(job_table(kind, runs_here=runs_here(kind)))
             parameters |= {registry.target_of(kind): names} if (names := parameters_of(kind)) else {}
         except ConfigError as error:
             table = {"name": str(name_of(kind)), "class": registry.target_of(kind)}
             if getattr(kind, "namespace", None):
                 table["namespace"] = registry.key_of(kind).partition("/")[0]
             tables.append(table | {"refused": "; ".join(each.message for each in error.problems)})
-    further = {key: value for key, value in (("failed", failed), ("parameters", parameters)) if value}
-    return {"version": 1, "owner": f"{IMPORT_OWNER}{name}", "jobs": tables} | further
+    outside = {registry.key_of(kind): registry.target_of(kind) for kind in uncovered_jobs()}
+    further = {"failed": failed, "parameters": parameters, "outside": outside}
+    head = {"version": 1, "owner": f"{IMPORT_OWNER}{name}", "jobs": tables}
+    return head | {key: value for key, value in further.items() if value}
 
 
 def source_checksums(module: ModuleType) -> list[int]:
@@ -144,7 +134,7 @@ def _is_abstract(kind: type[Job]) -> bool:
     return bool(vars(kind).get("abstract", kind is Job))
 
 
-def job_table(kind: type[Job], keys: Iterable[str] = (), *, runs_here: bool = False) -> dict[str, Any]:
+def job_table(kind: type[Job], *, runs_here: bool = False) -> dict[str, Any]:
     """Return the job of a class as a table of jobs.toml. Raises ConfigError with all problems."""
     target, home = registry.target_of(kind), registry.home_of(kind)
     problems = []
@@ -152,11 +142,12 @@ def job_table(kind: type[Job], keys: Iterable[str] = (), *, runs_here: bool = Fa
         advice = "define it at the top level of its module"
         why = "another class has this name: rename one of them" if isinstance(named, type) else ""
         problems.append(Problem(target, why or f"cannot be imported by this name: {advice}"))
-    elif not runs_here and not registry.is_attribute(kind) and not registry.is_made_by_import(kind, home):
-        advice = "define it at the top level, name the module whose import makes it, or give it in_process=True"
-        problems.append(Problem(target, f"{NOT_MADE_BY_IMPORT}: {advice}"))
+    elif not runs_here:
+        problems += unreachable(kind)
+    if kind._has_replaced:  # noqa: SLF001 - hidden from users only
+        problems.append(same_name(registry.path_of(kind), kind))
     try:
-        table = job_keys(kind, keys)
+        table = job_keys(kind)
     except ConfigError as error:
         problems += error.problems
     if problems:
@@ -164,31 +155,13 @@ def job_table(kind: type[Job], keys: Iterable[str] = (), *, runs_here: bool = Fa
     return table | {"class": target}
 
 
-def warnings_of(kind: type[Job], *, is_of_module: bool = True) -> list[str]:
-    """Return a sentence for each part of a job's code that does not do what it seems to do.
-
-    `is_of_module`: False if only this job was asked for, and not all that its module defines.
-    """
-    texts = list(key_warnings(kind))
-    if is_of_module and registry.has_replaced(kind):
-        advice = "give each its own name=…, and use functools.wraps in a decorator below"
-        texts.append(f"the job {name_of(kind)} is defined more than once, and only the last one runs: {advice}")
-    outer = getattr(sys.modules.get(kind.__module__), kind.__qualname__, None)
-    if callable(outer) and not isinstance(outer, type) and getattr(kind, "_function", None) is not outer:
-        texts.append("its runs do not pass through the decorator above it: put the decorator of peercron on top")
-    return [f"{registry.import_name(kind.__module__)}:{kind.__qualname__}: {text}" for text in texts]
-
-
-def unnamed(module: ModuleType) -> Iterator[str]:
-    """Yield a warning for each subclass of Job that a function of the module has defined, and that is no job."""
-    listed, kinds = job_classes(module), Job.__subclasses__()
-    for kind in kinds:
-        kinds += kind.__subclasses__()
-        is_local = "<locals>" in kind.__qualname__ and registry.is_within(kind.__module__, module.__name__)
-        is_job = not registry.is_registered(kind) and not _is_abstract(kind) and not kind.__subclasses__()
-        if is_local and is_job and kind not in listed:
-            advice = "define it at the top level, or pass the class itself in Node(jobs=…)"
-            yield f"{kind.__module__}:{kind.__qualname__} does not run, because its module has no name for it: {advice}"
+def unreachable(kind: type[Job]) -> list[Problem]:
+    """Return the problem of a job that needs a process of its own, if that process would not have it."""
+    if registry.is_made_by_import(kind, registry.home_of(kind)):
+        return []
+    why = "a process of its own cannot find it, because importing its module does not define it"
+    advice = "define it at the top level, name the module whose import makes it, or give it in_process=True"
+    return [Problem(registry.path_of(kind), f"{why}: {advice}")]
 
 
 def uncovered_jobs() -> list[type[Job]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Mapping
 from typing import Final
 
 _POOL: Final = 'write pool=peercron.Pool("api", 10, rate="{0}"), which holds for the whole cluster'
@@ -61,12 +62,17 @@ _OPTIONS: Final = {
     ),
     'write after=["other-job"]': ("depends_on", "link"),
     'write name="…"': ("shadow",),
-    'write timezone="Europe/Berlin"': ("tz",),
     'write params={"day": "monday"}': ("kwargs",),
     'use @cron("0 2 * * *") or @every("30s")': ("run_every", "validate_datetime", "crontab", "cron"),
 }  # fmt: skip
 #: Option -> advice.
 ADVICE: Final = {option: advice for advice, options in _OPTIONS.items() for option in options}
+#: The options that the task classes of these libraries have as attributes. The other names are too common to refuse.
+OF_TASK_CLASSES: Final = frozenset({
+    "max_retries", "retries", "retry_kwargs", "default_retry_delay", "retry_delay", "retry_backoff",
+    "retry_backoff_max", "retry_jitter", "autoretry_for", "dont_autoretry_for", "time_limit", "soft_time_limit",
+    "rate_limit", "acks_late", "reject_on_worker_lost", "ignore_result", "run_every", "cron", "crontab",
+})  # fmt: skip
 #: Option -> advice that keeps its value, if that is a whole number.
 _WITH_NUMBER: Final = {
     **dict.fromkeys(("max_retries", "retries"), 'write retry={{"max": {0}}}'),
@@ -80,12 +86,15 @@ _WITH_NUMBER: Final = {
 }
 
 
-def advice_for(option: str, value: object) -> str:
-    """Return what to write instead of another library's option, or "" if it is none.
+def advice_for(option: str, given: Mapping[str, object]) -> str:
+    """Return what to write instead of another library's option, or "" if it is none. `given` are all options.
 
-    >>> advice_for("retries", 0), advice_for("time_limit", 90)
+    >>> advice_for("retries", {"retries": 0}), advice_for("time_limit", {"time_limit": 90})
     ('write retry={"max": 0}', 'write timeout="90s"')
     """
+    value, soft = given.get(option), given.get("soft_time_limit")
+    if option == "time_limit" and type(soft) is int and type(value) is int:
+        return f'write kill_grace="{max(0, value - soft)}s", the time from soft_time_limit to it'
     if type(value) is int and value >= 0 and option in _WITH_NUMBER:
         return _WITH_NUMBER[option].format(value)
     if option in _RATES and isinstance(value, str | int | float) and (rate := _as_rate(str(value))):

@@ -23,33 +23,33 @@ _TRIGGERS: Final = ("schedule", "every", "at", "when", "on", "webhook", "after")
 _METHODS: Final = tuple(name for name in vars(CallableClass) if not name.startswith("_"))
 
 
-def cron(expression: str, *, tz: str | None = None, **keys: Unpack[JobKeys]) -> Decorator:
+def cron(expression: str, **keys: Unpack[JobKeys]) -> Decorator:
     """Turn a function into a job that runs when a cron expression matches. `keys` are further keys of jobs.toml.
 
     @cron("0 2 * * *", tz="Europe/Berlin")
     async def nightly_report(day: str = "today"): ...
     """
     _check_is_called("cron", expression, '"0 2 * * *"')
-    return _decorator(schedule=expression, **_with_zone(tz, keys))
+    return _decorator(schedule=expression, **keys)
 
 
-def every(period: Duration, *, tz: str | None = None, **keys: Unpack[JobKeys]) -> Decorator:
+def every(period: Duration, **keys: Unpack[JobKeys]) -> Decorator:
     """Turn a function into a job that runs at a fixed interval, as in `@every("30s")`.
 
     `period` may also be a timedelta or a number of seconds. `keys` are further keys of jobs.toml.
     """
     _check_is_called("every", period, '"30s"')
     given = timedelta(seconds=period) if isinstance(period, int | float) else period
-    return _decorator(every=given, **_with_zone(tz, keys))
+    return _decorator(every=given, **keys)
 
 
-def once(at: datetime | str, *, tz: str | None = None, **keys: Unpack[OnceKeys]) -> Decorator:
+def once(at: datetime | str, **keys: Unpack[OnceKeys]) -> Decorator:
     """Turn a function into a job that runs once. `keys` are further keys of jobs.toml.
 
     `at` is a datetime, or text like "2026-12-01T10:00:00Z". If it has no offset, it is a local time in the zone `tz`.
     """
     _check_is_called("once", at, '"2026-12-01T10:00:00Z"')
-    return _decorator(at=at, **_with_zone(tz, keys))
+    return _decorator(at=at, **keys)
 
 
 @overload
@@ -95,18 +95,6 @@ def _check_is_called(decorator: str, argument: object, example: str) -> None:
         raise TypeError(f"@{decorator} needs to know when the job runs: write @{decorator}({example})")
 
 
-def _with_zone(tz: str | None, keys: Mapping[str, object]) -> Mapping[str, object]:
-    return keys if tz is None else {**keys, "timezone": tz}
-
-
-def _without_retries(keys: dict[str, Any]) -> dict[str, Any]:
-    """Let `retry=False` or 0 make an exception, which has the exit code 1, final for any item and on any node."""
-    codes = keys.get("exit_codes") or {}
-    if keys.get("retry") != 0:
-        return keys
-    return keys | {"retry": 0, "exit_codes": codes if "retry" in codes else {"no_retry": [1], **codes}}
-
-
 def _decorator(**keys: object) -> Decorator:
     def make_class(function: Run) -> Any:
         if isinstance(function, type) or not hasattr(function, "__qualname__"):
@@ -118,8 +106,7 @@ def _decorator(**keys: object) -> Decorator:
             parameters.check_classes(params)
         own = {"__module__": function.__module__, "__qualname__": function.__qualname__, "__doc__": function.__doc__}
         run = {"run": staticmethod(parameters.as_run()), "_function": staticmethod(function), "_parameters": parameters}
-        kind: Any = CallableClass(function.__name__, (FunctionJob,), own | _without_retries(keys) | run)
-        kind._keywords = tuple(keys)  # noqa: SLF001 - hidden from users only
+        kind: Any = CallableClass(function.__name__, (FunctionJob,), own | keys | run | {"_keywords": tuple(keys)})
         for name in _METHODS:
             setattr(kind, name, getattr(CallableClass, name).__get__(kind))
         registry.register(kind, inspect.currentframe())

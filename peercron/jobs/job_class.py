@@ -18,7 +18,7 @@ from peercron.system.serialization.json_conversion import translated
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 #: These keys take effect only in a process of the job's own.
-OWN_PROCESS_KEYS: Final = ("memory_max", "processes_max", "env", "cwd", "kill_grace")
+OWN_PROCESS_KEYS: Final = ("memory_max", "processes_max", "env", "env_file", "cwd", "kill_grace")
 RAN_TO_END: Final = "the attempt was ended, but its function has run to its end: its work may be done"
 
 
@@ -26,7 +26,8 @@ class Job:
     """A job of the cluster. Inherit from this class and write `run`.
 
     Most keys of jobs.toml can be attributes (`schedule`, `every`, `mode`, `timeout`, `retry`, …). A job without a
-    trigger (`schedule`, `every`, `at`, `after`, `queue`, …) runs only on request: `peercron job run NAME`.
+    trigger (`schedule`, `every`, `at`, `after`, `queue`, …) runs only on request: `peercron job run NAME`. An
+    attribute of the class's own must not have the name of a key.
 
         class Report(Job):
             name = "nightly-report"
@@ -60,11 +61,18 @@ class Job:
     _defined_s: ClassVar[float] = 0.0
     #: A checksum of the file of its module at that time.
     _source_checksum: ClassVar[int] = 0
+    #: True: an earlier job with the same names is gone because of this one.
+    _has_replaced: ClassVar[bool] = False
 
     def __init_subclass__(cls, **keys: Any) -> None:
         super().__init_subclass__(**keys)
+        is_copy = "_defined_s" in vars(cls)  # as `dataclass(slots=True)` makes one
         cls._defined_s, cls._source_checksum = SystemClock().monotonic(), source_checksum(cls.__module__)
-        if not vars(cls).get("abstract"):
+        if not vars(cls).get("abstract") and not is_copy:
+            from peercron.jobs.definition_checks import check_definition  # it needs this module
+
+            cls._has_replaced = False
+            check_definition(cls)
             note_jobs()
 
     if TYPE_CHECKING:
@@ -105,9 +113,7 @@ def runs_in_application(kind: type[Job], *, by_default: bool) -> bool:
     if kind.in_process is not None or not by_default:
         return kind.in_process is True
     keys = OWN_PROCESS_KEYS if is_coroutine(kind.run) else (*OWN_PROCESS_KEYS, "timeout")
-    env_file, keywords = getattr(kind, "env_file", None), vars(kind).get("_keywords", ())
-    has_env_file = isinstance(env_file, dict) or ("env_file" in keywords and str(env_file).startswith("/"))
-    return not has_env_file and all(getattr(kind, key, None) is None for key in keys)
+    return all(getattr(kind, key, None) is None for key in keys)
 
 
 async def perform(kind: type[Job], context: RunContext, to_thread: Callable[..., Awaitable[Any]] | None = None) -> Any:

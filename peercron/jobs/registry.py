@@ -1,6 +1,6 @@
 """Remembers each decorated function, so that a job is found even if its module has no name for it.
 
-Another decorator may hide the job, and a function or a loop may make it. Such a job belongs to a module, its home, and
+A function or a loop may make the job, and another object may hide it. Such a job belongs to a module, its home, and
 gets a name there that is the same in each process.
 """
 
@@ -19,14 +19,16 @@ from pathlib import Path
 from types import FrameType
 from typing import Final
 
+from peercron.errors import ConfigError, Problem
 from peercron.jobs.job_class import Job, name_of
+from peercron.jobs.outer_decorators import SKIPS_DECORATOR
 
 #: The names of the main module. The second is its name in a process that `multiprocessing` has spawned.
 MAIN_NAMES: Final = ("__main__", "__mp_main__")
 #: The modules and packages whose jobs this process was asked for, in that order, by their `import_name`.
 COVERED: Final[dict[str, None]] = {}
-#: Called in any thread when a job with a new name has been made.
-LISTENERS: Final[list[Callable[[], None]]] = []
+#: Called in the thread that has made a job with a new name. An exception refuses the job.
+LISTENERS: Final[list[Callable[[type[Job]], None]]] = []
 
 
 @dataclass(slots=True)
@@ -39,8 +41,6 @@ class _Origin:
     importers: dict[str, int]
     #: See `_alias`.
     alias: str
-    #: True: the job has replaced one with the same names.
-    has_replaced: bool = False
 
 
 #: Module -> its `__spec__`, which a reload replaces, and the jobs that may belong to it by their aliases.
@@ -49,8 +49,7 @@ _tables: dict[str, tuple[object, dict[str, type[Job]]]] = {}
 
 def register(kind: type[Job], caller: FrameType | None = None) -> None:
     """Remember a job. `caller` is the frame that has made it."""
-    while caller is not None and caller.f_globals.get("__package__") == __package__:
-        caller = caller.f_back
+    caller = caller_of(caller)
     origin, frame = _Origin(kind.__module__, {}, _alias(kind)), caller
     while frame is not None:
         name = frame.f_globals.get("__name__", "")
@@ -58,12 +57,19 @@ def register(kind: type[Job], caller: FrameType | None = None) -> None:
             origin.importers.setdefault(name, frame.f_lineno)
             origin.module = name if frame is caller else origin.module
         frame = frame.f_back
-    origin.has_replaced = origin.alias in _table(origin.module)
+    is_new = origin.alias not in _table(origin.module)
     setattr(kind, "_job_origin", origin)  # noqa: B010 - not for users
     for module in {origin.module, *origin.importers}:
         _table(module)[origin.alias] = kind
-    for listener in [] if origin.has_replaced else list(LISTENERS):
-        listener()
+    for listener in list(LISTENERS) if is_new else ():
+        listener(kind)
+
+
+def caller_of(frame: FrameType | None) -> FrameType | None:
+    """Return the innermost frame outside this package."""
+    while frame is not None and frame.f_globals.get("__package__") == __package__:
+        frame = frame.f_back
+    return frame
 
 
 def _table(module: str) -> dict[str, type[Job]]:
@@ -89,13 +95,13 @@ def key_of(kind: type[Job]) -> str:
     return f"{getattr(kind, 'namespace', None) or 'default'}/{name_of(kind)}"
 
 
+def path_of(kind: type[Job]) -> str:
+    """Return "module:name" of the function or class, for messages."""
+    return f"{import_name(kind.__module__)}:{kind.__qualname__}"
+
+
 def is_registered(kind: type[Job]) -> bool:
     return _origin(kind) is not None
-
-
-def has_replaced(kind: type[Job]) -> bool:
-    """Return whether an earlier job with the same module, function name and job name is gone because of this one."""
-    return (origin := _origin(kind)) is not None and origin.has_replaced
 
 
 def all_jobs() -> list[type[Job]]:
@@ -215,11 +221,11 @@ def is_covered(module: str) -> bool:
 
 
 def unwrapped(job: object) -> object:
-    """Return the job below decorators that use `functools.wraps`, or else the object itself."""
+    """Return the object itself. Raises ConfigError if it is the wrapper of a job, as `functools.wraps` makes one."""
     found = job
     for _ in range(sys.getrecursionlimit()):
-        if isinstance(found, type) and issubclass(found, Job):
-            return found
+        if found is not job and isinstance(found, type) and issubclass(found, Job):
+            raise ConfigError([Problem(path_of(found), SKIPS_DECORATOR)])
         if (found := getattr(found, "__wrapped__", None)) is None:
             break
     return job

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
@@ -73,8 +72,6 @@ START = datetime(2026, 1, 1, tzinfo=UTC)
 #: assumed to be in an endless loop and raises AssertionError.
 ROUNDS_MAX = 10_000
 
-log = logging.getLogger(__name__)
-
 
 class LocalCluster:
     """Runs job classes on a cluster of one or more nodes in this process.
@@ -119,16 +116,12 @@ class LocalCluster:
             self._open_session(name)
         for pool in [read_pool(asdict(each)) for each in pools]:
             self._do(SetPool(pool.name, pool.size, rate=pool.rate))
-        tables = []
-        kinds = {kind: isinstance(job, str) for job in jobs for kind in _classes_of(job)}
-        for kind, is_of_module in kinds.items():
-            for text in class_loader.warnings_of(kind, is_of_module=is_of_module):
-                log.warning("%s", text)
-            tables.append(self._add_job(kind))
+        tables = [self._add_job(kind) for kind in dict.fromkeys(kind for job in jobs for kind in _classes_of(job))]
         if reasons := contradictions(tables):
             raise ConfigError([Problem("", reason) for reason in dict.fromkeys(reasons.values())])
-        for name in sorted({job.definition.pool for job in self.state.jobs.values()} - {"", *self.state.pools}):
-            log.warning('there is no pool %s, so its runs wait: pass pools=[peercron.Pool("%s", 1)]', name, name)
+        if missing := sorted({job.definition.pool for job in self.state.jobs.values()} - {"", *self.state.pools}):
+            advice = f'pass pools=[peercron.Pool("{missing[0]}", 1)]'
+            raise ConfigError([Problem("pool", f"there is no pool {missing[0]}, so its runs would wait; {advice}")])
         self._planner = Planner(self.state)
         self._loop = VirtualLoop(self._clock)  # created last, so that an error above leaves no loop open
         self._driver = LoopDriver(self._loop)

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, cast
 from peercron.client.request_encoding import as_json, seconds
 from peercron.clock import SystemClock
 from peercron.errors import RetryLater
-from peercron.jobs import Job, RunContext, class_loader
+from peercron.jobs import Job, RunContext
 from peercron.jobs.calls import LOCAL_QUEUES, Status
 from peercron.jobs.interfaces import PENDING, Options, Put
 from peercron.jobs.tracebacks import IS_LOGGED
@@ -152,8 +152,6 @@ class _InlineQueues:
     """Implements `jobs.interfaces.Queues`."""
 
     def __init__(self, *, runs_due: bool, propagates: bool) -> None:
-        #: The jobs whose warnings are logged.
-        self._checked: set[type[Job]] = set()
         self.held, self.test_thread = HeldCalls(), threading.current_thread()
         self.entries: dict[int, _Entry] = {}
         self._runs_due, self._propagates = runs_due, propagates
@@ -221,10 +219,6 @@ class _InlineQueues:
             kind, call.function, call.arguments, call.at = options.describe()
             call.delay = None
         with self.held.lock:  # other threads must find no waiting call without its entry
-            if kind not in self._checked:
-                self._checked.add(kind)
-                for text in class_loader.warnings_of(kind, is_of_module=False):
-                    log.warning("%s", text)
             put = self.held.put(kind, queue, arguments, options)
             if put.added:
                 call.id = put.id

@@ -50,7 +50,7 @@ class InWorker(peercron.Job):
         print_and_fail(os.environ["SECRET"], os.environ["PEERCRON_TOKEN"])
 
 
-@peercron.job(name="inside", in_process=True, env={"SECRET": {"env": "APPLICATION_SECRET"}})
+@peercron.job(name="inside", in_process=True, env={"APPLICATION_SECRET": {"env": "APPLICATION_SECRET"}})
 async def in_application():
     print_and_fail(os.environ["APPLICATION_SECRET"], "none")
 

@@ -537,6 +537,15 @@ async def test_an_attempt_whose_secret_is_missing_fails_without_a_start(host):
     assert (result.outcome, result.reason[:13], jobs.SEEN) == (AttemptState.FAILED, "cannot start:", [])
 
 
+async def test_an_attempt_whose_variables_the_process_lacks_fails_without_a_start(host, monkeypatch):
+    monkeypatch.setenv("STAGE", "production")
+    await host.attach()
+    result = await host.result(host.call("notes", (EnvEntry("STAGE", SecretSource.LITERAL, "staging"),)))
+    assert (result.outcome, "has another STAGE" in result.reason, jobs.SEEN) == (AttemptState.FAILED, True, [])
+    await host.result(host.call("notes", (EnvEntry("STAGE", SecretSource.LITERAL, "production"),)))
+    assert jobs.SEEN == ["hello"]
+
+
 async def test_an_attempt_without_a_record_or_without_a_process_is_given_back(host, monkeypatch):
     monkeypatch.setattr(attempts, "ATTACH_WAIT_S", 0)
     alone = await host.result(host.call("notes"))
@@ -638,7 +647,7 @@ async def test_without_in_process_only_jobs_that_ask_for_it_run_in_the_applicati
         ({"env_file": {"file": "/etc/shop.env"}}, False, False),
         ({"cwd": "/"}, False, False),
         ({"kill_grace": "1s"}, False, False),
-        ({"in_process": True, "timeout": "1m", "cwd": "/"}, True, True),
+        ({"in_process": True, "timeout": "1m"}, True, True),
     ],
 )
 def test_some_keys_give_a_job_a_process_of_its_own(keys, plain, coroutine):

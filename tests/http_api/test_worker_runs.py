@@ -336,11 +336,6 @@ async def test_its_jobs_use_only_the_pools_of_its_namespace_or_the_one_that_they
     assert "priority: must be at most 0" in (await define(site, application, {"pool": "db", "priority": 1})).text
 
 
-async def test_it_is_warned_of_per_job_alone(site, application):
-    keys = {"every": None, "queue": "mail", "concurrency": {"per_job": 2}}
-    assert "{'per_job': 2, 'per_node': 2}" in (await define(site, application, keys)).json["warnings"][0]
-
-
 async def test_it_declares_only_pools_of_its_namespace_and_changes_none_of_an_operator(site, application):
     def pool(name, size):
         return {"pool": {"name": name, "size": size, "rate": "14/s"}, "priority": 5}

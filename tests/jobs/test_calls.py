@@ -167,7 +167,7 @@ def test_a_long_traceback_keeps_both_ends(filler):
 
 
 def test_the_typed_keys_are_those_of_the_schema():
-    assert set(JobKeys.__annotations__) == set(JOB_KEYS) - NOT_ATTRIBUTES - {"ping_reference"} | {"name", "in_process"}
+    assert set(JobKeys.__annotations__) == set(JOB_KEYS) - NOT_ATTRIBUTES | {"in_process", "tz"}
 
 
 TYPED = """

@@ -1,130 +1,139 @@
-"""Each keyword of a decorator has an effect or gets a warning, and a class may have attributes of its own."""
+"""A key of a Python job has its effect or is refused, and a class may have attributes of its own."""
+
+from datetime import UTC, datetime
+from zoneinfo import ZoneInfo
 
 import pytest
 
 import peercron
 from peercron.errors import ConfigError
-from peercron.jobs.class_keys import job_keys, key_warnings
+from peercron.formats.jobspec.parse import read_job
+from peercron.jobs.class_keys import job_keys
 from peercron.jobs.foreign_keys import ADVICE
 from peercron.jobs.job_class import runs_in_application
-from peercron.jobs.keys import LATER_KEYS, JobKeys
+from peercron.jobs.keys import NOT_ATTRIBUTES, JobKeys
 from peercron.testing import LocalCluster
 
 
-def job_with(**keys):
+def decorated(**keys):
     def work(ctx): ...
 
     return peercron.job(**keys)(work)
 
 
+def subclass(**keys):
+    return type("Work", (peercron.Job,), {"run": lambda self, ctx: None, **keys})
+
+
+in_both_forms = pytest.mark.parametrize("define", [decorated, subclass])
+
+
+@in_both_forms
+@pytest.mark.parametrize("keys", [{"tz": "Europe/Berlin"}, {"timezone": ZoneInfo("Europe/Berlin")}], ids=str)
+def test_a_job_is_due_in_its_zone(define, keys):
+    with LocalCluster(define(schedule="0 3 * * *", **keys), start=datetime(2026, 12, 1, tzinfo=UTC)) as cluster:
+        cluster.advance("2h30m")
+        assert len(cluster.runs("work")) == 1
+
+
+def test_the_zone_of_a_subclass_replaces_that_of_its_base_in_either_spelling():
+    berlin = type("Berlin", (subclass(timezone="Asia/Tokyo"),), {"tz": "Europe/Berlin"})
+    lima = type("Lima", (berlin,), {"timezone": "America/Lima"})
+    assert [job_keys(each)["timezone"] for each in (berlin, lima)] == ["Europe/Berlin", "America/Lima"]
+
+
+@in_both_forms
 @pytest.mark.parametrize(
-    ("key", "value", "advice"),
+    ("keys", "mend"),
     [
-        ("max_retries", 3, 'write retry={"max": 3}'),
-        ("retries", 3, 'write retry={"max": 3}'),
-        ("time_limit", 60, "write timeout="),
-        ("autoretry_for", (OSError,), "each exception is retried"),
-        ("notfy", ["ops"], "did you mean notify?"),
-        ("env_file", ".env", 'it must be like {"file": "/srv/shop/.env"}, with an absolute path'),
-        ("keep_result", 90 * 86400, 'it must be a duration like "1d", at most 30 days'),
-        ("ping", "example.org", "it must be a URL"),
-        ("workers", 4, "it must be a list of groups"),
-        ("shards", 4, 'it needs mode="parallel"'),
-        ("in_process", "yes", "it must be True or False"),
-        ("command", "ls", "a Python job has no such key"),
-        ("colour", object(), "a Python job has no such key"),
+        ({"time_limit": 60}, 'time_limit: .* write timeout="60s"'),
+        ({"time_limit": 5, "soft_time_limit": 2}, 'kill_grace="3s".*\n.*timeout="2s"'),
+        ({"rate_limit": "100/m"}, 'rate_limit: .* rate="100/m"'),
+        ({"retries": 3}, 'retries: .* write retry={"max": 3}'),
+        ({"autoretry_for": (OSError,)}, "each exception is retried"),
+        ({"notfy": ["ops"]}, "did you mean notify"),
+        ({"shedule": "* * * * *"}, "did you mean schedule"),
+        ({"in_process": "yes"}, "must be True or False"),
+        ({"tz": "Asia/Tokyo", "timezone": "UTC"}, "write only one"),
+        *[({key: "x"}, f"{key}: a Python job has no such key") for key in sorted(NOT_ATTRIBUTES)],
     ],
 )
-def test_a_keyword_without_effect_gets_a_warning_and_its_job_runs(caplog, key, value, advice):
-    with LocalCluster(job_with(**{key: value})) as cluster:
-        assert cluster.run("work").state == "succeeded"
-    assert f"work: {key} has no effect: {advice}" in caplog.text
+def test_a_key_without_effect_is_refused_when_the_job_is_defined(define, keys, mend):
+    with pytest.raises(ConfigError, match=mend):
+        define(**keys)
 
 
-@pytest.mark.parametrize("value", [4, "text", ["text"], {"other": 1}, True])
-def test_no_keyword_is_dropped_in_silence(value):
-    for key in {*JobKeys.__annotations__, *ADVICE} - {"name", "in_process"}:
-        job = job_with(**{key: value})
-        assert (key in job_keys(job)) != any(text.startswith(f"{key} has no") for text in key_warnings(job)), key
+@pytest.mark.parametrize("keyword", ["colour", "group", "run", "_hidden"])
+def test_a_decorator_refuses_each_unknown_keyword(keyword):
+    with pytest.raises(ConfigError, match=f"{keyword}: a Python job has no such key"):
+        decorated(**{keyword: "x"})
 
 
-def test_each_later_key_has_a_form_and_no_foreign_key_is_ours():
-    assert all(later.form for later in LATER_KEYS.values())
+@in_both_forms
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"env": {"STAGE": "staging"}},
+        {"env": {"DB": {"env": "STAGING_DB"}}},
+        {"env_file": "/srv/.env"},
+        {"cwd": "/srv"},
+        {"memory_max": "1GiB"},
+        {"processes_max": 9},
+        {"kill_grace": 0},
+    ],
+    ids=str,
+)
+def test_a_key_that_needs_a_process_gets_one_or_is_refused(define, keys):
+    assert not runs_in_application(define(**keys), by_default=True)
+    with pytest.raises(ConfigError, match=f"{next(iter(keys))}: needs a process .* leave out in_process=True"):
+        define(in_process=True, **keys)
+
+
+def test_a_job_in_the_application_may_name_its_variables_to_mask_them():
+    assert "env" in job_keys(decorated(in_process=True, env={"TOKEN": {"env": "TOKEN"}}))
+
+
+@in_both_forms
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        ("env_file", ".env"),
+        ("ping", "example.org"),
+        ("workers", 4),
+        ("shards", 4),
+        ("priority", 3),
+        ("flow", "down"),
+        ("user", "nobody"),
+    ],
+)
+def test_a_value_that_does_not_fit_its_key_is_refused(define, key, value):
+    with pytest.raises(ConfigError, match=key):
+        LocalCluster(define(**{key: value})).close()
+
+
+@in_both_forms
+def test_a_job_has_the_definition_that_a_file_gives_for_its_keys(define):
+    keys = {"schedule": "@daily", "keep_result": 60, "env_file": "/srv/.env", "pool": "db", "priority": 3, "retry": 0}
+    stored = read_job(job_keys(define(**keys)) | {"class": "shop:work"})
+    assert stored == read_job(keys | {"name": "work", "class": "shop:work"})
+
+
+@in_both_forms
+@pytest.mark.parametrize("retry", [False, 0, {"max": 0, "base": "1s"}], ids=str)
+def test_without_retries_an_exception_is_final_for_any_item(define, retry):
+    definition = read_job(job_keys(define(queue="work", retry=retry)) | {"class": "shop:work"}).definition
+    assert definition.exit_codes.is_final(1)
+
+
+def test_no_foreign_key_is_ours():
     assert ADVICE.keys().isdisjoint(JobKeys.__annotations__)
 
 
-def test_a_decorator_takes_seconds_and_the_absolute_path_of_an_env_file():
-    job = job_with(keep_result=60, env_file="/srv/shop/.env")
-    assert job_keys(job) == {"name": "work", "queue": "work", "keep_result": 60, "env_file": "/srv/shop/.env"}
-    assert not runs_in_application(job, by_default=True)
-    LocalCluster(job).close()
-
-
-def test_a_key_that_needs_a_process_gets_a_warning_in_the_application():
-    assert [text.partition(":")[0] for text in key_warnings(job_with(in_process=True, cwd="/"))] == [
-        "cwd has no effect"
-    ]
-
-
-def test_a_clear_typo_of_a_keyword_is_refused():
-    with pytest.raises(ConfigError, match="unknown key shedule; did you mean schedule"):
-        job_keys(job_with(shedule="* * * * *"))
-
-
-class Export(peercron.Job):
-    path, sender, query = "/srv/out", "shop@example.org", "select 1"
-    model, users, timeouts, env_file, max_retries = "large", ("ann",), 3, ".env", 5
-
-    def run(self, ctx):
-        return {"seen": [self.model, self.env_file, *(self.max_retries for _ in self.users), self.sync()]}
-
-    def sync(self):
-        return self.timeouts
-
-
-def test_a_class_has_attributes_and_methods_of_its_own(caplog):
-    assert job_keys(Export) == {"name": "export"}
-    with LocalCluster(Export) as cluster:
-        assert cluster.run("export").state == "succeeded"
-    assert caplog.messages == []
-
-
-def test_an_attribute_that_looks_like_a_key_and_that_nothing_reads_gets_a_warning():
-    limited = type("Limited", (Export,), {"time_limit": 60, "notfy": "ops", "page_size": 7})
-    assert [text.split()[0] for text in key_warnings(limited)] == ["time_limit", "notfy"]
-
-
-@pytest.mark.parametrize("own", [{"priority": 3}, {"priority": "high", "pool": "mail"}, {"for_each": ["a"]}])
-def test_an_attribute_with_the_name_of_a_later_key_stays_that_of_the_class(own):
-    kind = type("Mail", (peercron.Job,), {"run": lambda self, ctx: None, **own})
-    assert job_keys(kind).keys() <= {"name", "pool"}
-
-
-def test_a_priority_is_a_key_unless_a_method_reads_it():
-    class Urgent(peercron.Job):
-        pool, priority = "mail", 3
-
-        def run(self, ctx): ...
-
-    class Older(Urgent):
-        def run(self, ctx):
-            return {"X-Priority": self.priority}
-
-    assert job_keys(Urgent)["priority"] == 3
-    assert "priority" not in job_keys(Older)
-
-
-def test_a_priority_without_a_pool_names_both_ways():
-    [warning] = key_warnings(job_with(priority=3))
-    assert "pool=" in warning
-    assert "using(priority=5)" in warning
+def test_a_class_has_attributes_and_methods_of_its_own():
+    own = {"path": "/srv", "model": "large", "users": ("ann",), "timeouts": 3, "group": "ops", "_max_retries": 5}
+    assert job_keys(subclass(**own, sync=lambda self: None)) == {"name": "work"}
 
 
 def test_for_each_allows_the_keys_of_mode_parallel():
     keys = {"for_each": {"step": "a", "result": "b", "param": "c"}, "max_failures": 2}
-    assert job_keys(job_with(**keys)).items() >= keys.items()
-
-
-def test_a_node_that_does_not_know_lock_per_gets_it_to_refuse():
-    kind = job_with(lock="deploy", lock_per="site", params={"site": "test"})
-    assert job_keys(kind, ["lock", "params"])["lock_per"] == "site"
+    assert job_keys(decorated(**keys)).items() >= keys.items()

@@ -6,12 +6,10 @@ from peercron import Job, job
 from peercron.testing import LocalCluster
 
 
-@job(name="export")
 def with_password(password="tiger"):
     assert password == "tiger"
 
 
-@job(name="export")
 def with_dsn(db="postgres://ann:tiger@db/shop"):
     assert "tiger" in db
 
@@ -25,18 +23,16 @@ class Load(Job):
 
 @pytest.mark.parametrize("first", [with_password, with_dsn])
 def test_a_password_in_the_signature_of_the_first_function_stays_in_the_code(first):
-    with LocalCluster(first, Load) as cluster:
+    with LocalCluster(job(name="export")(first), Load) as cluster:
         step = cluster.flow("export").steps["load"]
         assert (step.state, step.result or {}) == ("succeeded", {})
         assert "tiger" not in repr(cluster.state)
 
 
-@job(name="export", params={"format": "csv"})
 def with_params(format):  # noqa: A002
     pass
 
 
-@job(name="export")
 def with_signature(format="csv"):  # noqa: A002
     pass
 
@@ -49,8 +45,8 @@ class Render(Job):
         return {"format": ctx.params.get("format", "none")}
 
 
-@pytest.mark.parametrize("first", [with_params, with_signature])
-def test_a_step_runs_without_the_default_of_the_first_job_that_it_refuses(first):
-    with LocalCluster(first, Render) as cluster:
+@pytest.mark.parametrize(("first", "params"), [(with_params, {"format": "csv"}), (with_signature, None)])
+def test_a_step_runs_without_the_default_of_the_first_job_that_it_refuses(first, params):
+    with LocalCluster(job(name="export", params=params)(first), Render) as cluster:
         step = cluster.flow("export").steps["render"]
         assert (step.state, step.result) == ("succeeded", {"format": "none"})

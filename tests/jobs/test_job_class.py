@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import subprocess
 import sys
 import types
 from datetime import UTC, datetime, timedelta
-from typing import Any, ClassVar
+from typing import Any
 
 import pytest
 
@@ -17,7 +16,6 @@ from peercron import Job, PlainRunContext, RunContext, cron, every, once
 from peercron.core.limits import CHECKPOINT_BYTES_MAX
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_document, read_job
-from peercron.formats.jobspec.schema import JOB_KEYS
 from peercron.jobs import Facts, class_keys, class_loader, registry
 from peercron.jobs.context import payload_value
 from peercron.jobs.job_class import describe_error, name_of, perform
@@ -98,7 +96,6 @@ def test_functions_become_jobs() -> None:
 
 def test_a_module_has_only_the_jobs_that_it_defines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(registry, "_tables", {})  # other tests have decorated functions here
-    gc.collect()  # and defined classes, of which the loader would warn
     assert class_loader.job_classes(HERE) == [Reindex, NightlyReport, Inherits, poll_prices]
     document = class_loader.document(__name__)
     assert document["owner"] == f"import:{__name__}"
@@ -122,55 +119,6 @@ def test_a_package_has_the_jobs_that_it_imports_from_its_modules() -> None:
     package.Reindex = Reindex  # type: ignore[attr-defined]
     package.Job = Job  # type: ignore[attr-defined]
     assert class_loader.job_classes(package) == [Reindex]
-
-
-def test_a_misspelt_key_is_an_error() -> None:
-    class Odd(Job):
-        shedule = "* * * * *"
-        page_size = 7  # an attribute whose name is not similar to any key
-
-        async def run(self, ctx: Any) -> None: ...
-
-    assert any("unknown key shedule; did you mean schedule?" in problem for problem in problems(Odd))
-    assert not any("page_size" in problem for problem in problems(Odd))
-
-
-def test_every_key_added_since_0_2_0_has_a_rule_for_attributes_of_that_name() -> None:
-    """A class written for release 0.2.0 may have an attribute with the name of a newer key, or with a similar name."""
-    first = """
-        name owner namespace schedule every at anchor when webhook webhook_secret on command shell http tcp class
-        memory_max processes_max params timezone dst timeout overlap guarantee misfire mode nodes slice on_absent env
-        user cwd kill_grace on_disconnect retry jitter checks failback failback_after after require concurrency pool
-        lock queue calendar where losers count order sync quorum paused
-    """
-    later = set(JOB_KEYS) - set(first.split()) - class_keys.NOT_ATTRIBUTES
-    assert later == class_keys.LATER_KEYS.keys()
-
-
-def test_a_class_can_use_the_names_of_newer_keys_for_its_own_attributes() -> None:
-    class Crawl(Job):
-        flow = "down"
-        slow = True
-        pages: ClassVar = ["a"]
-        background = "red"
-
-        async def run(self, ctx: Any) -> None: ...
-
-    class Night(Crawl):
-        flow = {"within": "4h"}  # type: ignore[assignment]  # noqa: RUF012
-
-    assert class_keys.job_keys(Crawl) == {"name": "crawl"}
-    assert class_keys.job_keys(Night) == {"name": "night", "flow": {"within": "4h"}}
-
-
-def test_a_time_of_day_in_not_before_or_not_after_is_left_to_the_class() -> None:
-    class Call(Job):
-        not_before = "08:00"
-        not_after = "2027-12-31"
-
-        async def run(self, ctx: Any) -> None: ...
-
-    assert class_keys.job_keys(Call) == {"name": "call", "not_after": "2027-12-31"}
 
 
 def test_a_class_that_cannot_be_imported_or_has_no_run_is_an_error() -> None:

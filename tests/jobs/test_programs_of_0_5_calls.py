@@ -3,7 +3,6 @@
 import pytest
 
 import peercron
-from peercron import errors
 from peercron.core.commands.message_queues import PutItem, PutQueue
 from peercron.testing import LocalCluster
 
@@ -32,29 +31,6 @@ def test_the_limit_of_a_queue_counts_for_plain_items(needed, starts, dead):
         cluster._do(PutItem("default", "files", b"%d" % needed))
         cluster.advance("1d")
         assert (len(STARTS), cluster.queued("files"), cluster.queued("files.dead")) == (starts, [], dead)
-
-
-@pytest.mark.parametrize("pauses", [{"base": "1s"}, {"cap": "15s"}, {"backoff": "fixed"}])
-def test_shorter_pauses_leave_a_call_its_five_deliveries(pauses):
-    @peercron.job(retry={"max": 0, **pauses})
-    def notify():
-        STARTS.append(1)
-        raise OSError("no answer")
-
-    with LocalCluster(notify), pytest.raises(errors.CallFailed, match="no answer"):
-        notify.enqueue_sync().result_sync(timeout="1m")
-    assert len(STARTS) == 5
-
-
-@pytest.mark.parametrize("seconds", [90 * 86400, -1, float("inf"), 1 / 3])
-@pytest.mark.parametrize("key", ["keep_result", "lost_after"])
-def test_a_job_runs_with_seconds_that_its_key_does_not_allow(key, seconds):
-    @peercron.job(**{key: seconds})
-    def total():
-        return 7
-
-    with LocalCluster(total):
-        assert total.enqueue_sync().result_sync() == 7
 
 
 def test_a_job_that_takes_dead_letters_keeps_to_its_retries():

@@ -2,25 +2,19 @@
 
 import importlib
 import sys
+from unittest.mock import AsyncMock
 
 import pytest
 
 import peercron
 from peercron.embedded.job_modules import JobModules
+from peercron.embedded.late_jobs import follow_late_jobs
+from peercron.errors import ConfigError
 from peercron.jobs import class_loader, registry
 from peercron.jobs.class_loader import uncovered_jobs
 from peercron.testing import LocalCluster
 
 HEAD = "import functools, peercron\n"
-ABOVE = """
-def logged(function):
-    return functools.wraps(function)(lambda *args: function(*args))
-
-@logged
-@peercron.job
-def double(number: int):
-    return 2 * number
-"""
 LOOP = """
 JOBS = []
 for shop in "ab":
@@ -73,17 +67,6 @@ def results_in_a_new_process(targets):
     return {name: class_loader.load(target)() for name, target in targets.items()}
 
 
-def test_a_job_below_another_decorator_runs_without_it_and_with_a_warning(write, caplog):
-    write(store=ABOVE)
-    assert listed("store") == {"double": "store:double"}
-    assert class_loader.load("store:double")(2) == 4
-    wrapper = sys.modules["store"].double
-    peercron.Node(jobs=[wrapper], enabled=False)
-    with LocalCluster(wrapper):
-        assert wrapper.enqueue_sync(4).result_sync() == 8
-    assert "store:double: its runs do not pass through the decorator above it" in caplog.text
-
-
 def test_each_job_of_a_loop_runs_its_own_function(write):
     write(store=LOOP)
     assert results_in_a_new_process(listed("store")) == {"sync-a": "a", "sync-b": "b"}
@@ -97,16 +80,6 @@ def test_a_job_of_a_loop_keeps_its_target_when_the_loop_changes(write):
     forget()
     write(store=LOOP.replace('"ab"', '"cba"'))
     assert listed("store").items() > before.items()
-
-
-def test_a_loop_without_names_gets_a_warning_but_a_reload_does_not(write):
-    write(store=LOOP.replace('name=f"sync-{shop}"', ""))
-    (warning,) = class_loader.document("store")["warnings"]
-    assert "sync is defined more than once, and only the last one runs: give each its own name" in warning
-    write(store=LOOP)
-    importlib.reload(sys.modules["store"])
-    assert "warnings" not in class_loader.document("store")
-    assert sorted(listed("store")) == ["sync-a", "sync-b"]
 
 
 @pytest.mark.parametrize(
@@ -129,13 +102,21 @@ def test_a_new_process_finds_a_job_that_an_import_makes(write, modules, named):
 def test_a_job_that_no_import_makes_runs_only_in_the_application(write, keys):
     write(store=FACTORY)
     clean = importlib.import_module("store").create_app(**keys)
+    if keys:
+        with pytest.raises(ConfigError, match="a process of its own cannot find it"):
+            JobModules(["store"], main="", in_process=True)
+        return
     modules = JobModules(["store"], main="", in_process=True)
     declared = modules.load()["jobs"]
-    (table,) = modules.describe("store", ())["document"]["jobs"]
-    if keys:
-        assert "a process of its own cannot find it" in table["refused"]
-    else:
-        assert (list(declared), modules.find(table["class"]), "refused" in table) == ([table["class"]], clean, False)
+    (table,) = modules.describe("store")["document"]["jobs"]
+    assert (list(declared), modules.find(table["class"]), "refused" in table) == ([table["class"]], clean, False)
+
+
+async def test_a_late_job_that_no_process_could_find_is_refused_when_it_is_defined(write):
+    write(store=FACTORY)
+    store, modules = importlib.import_module("store"), JobModules(["store"], main="", in_process=False)
+    with follow_late_jobs(modules, AsyncMock()), pytest.raises(ConfigError, match="cannot find it"):
+        store.create_app()
 
 
 def test_a_late_job_makes_its_process_hardly_newer(write):
@@ -186,21 +167,16 @@ def test_a_name_may_begin_with_an_underscore(write):
         assert (len(cluster.runs("_clean-up")), len(cluster.runs("clean-up"))) == (1, 0)
 
 
-def test_a_function_outside_the_named_modules_gets_one_warning(write, caplog):
+def test_the_node_hears_of_a_function_outside_the_named_modules(write):
     write(store="import store_tools", store_tools=JOB.format("sweep"))
     modules = JobModules(["store"], main="", in_process=True)
-    for _ in range(2):
-        modules.load()
-    (message,) = caplog.messages
-    assert message.startswith(
-        'store_tools:sweep does not run here, because jobs=[…] lacks its module: add "store_tools"'
-    )
+    modules.load()
+    assert modules.describe("store")["document"]["outside"] == {"default/sweep": "store_tools:sweep"}
 
 
-def test_a_class_in_a_function_runs_if_the_node_gets_it_and_else_has_a_warning(write):
+def test_a_class_in_a_function_runs_if_the_node_gets_it(write):
     write(store="def make():\n    class Sweep(peercron.Job):\n        def run(self, ctx): ...\n    return Sweep")
     sweep = importlib.import_module("store").make()
-    assert any("Sweep does not run" in text for text in class_loader.document("store")["warnings"])
     peercron.Node(jobs=[sweep], enabled=False)
     assert class_loader.job_classes(sys.modules["store"]) == [sweep]
 

@@ -1,5 +1,6 @@
 """Retries as a function sees them: how often it runs, what its `ctx` says, and what it can ask for."""
 
+import asyncio
 from datetime import timedelta
 
 import pytest
@@ -82,6 +83,18 @@ def test_a_maximum_of_zero_is_no_retry():
         with pytest.raises(errors.CallFailed):
             once.enqueue_sync().result_sync()
         assert SEEN == [1]
+
+
+@pytest.mark.parametrize("pause", [{"base": "1s"}, {"cap": "1m"}, {"backoff": "fixed"}], ids=str)
+def test_a_maximum_of_zero_is_no_retry_also_beside_a_pause(pause):
+    @peercron.job(retry={"max": 0, **pause}, timeout="1m")
+    async def hang():
+        SEEN.append(1)
+        await asyncio.Event().wait()
+
+    with LocalCluster(hang), pytest.raises(errors.CallFailed):
+        hang.enqueue_sync().result_sync()
+    assert SEEN == [1]
 
 
 def test_failing_calls_hold_up_no_other_and_can_be_cancelled():

@@ -88,20 +88,19 @@ def test_the_function_runs_although_its_report_fails(monkeypatch, caplog):
     assert "no leader" in caplog.text
 
 
-@job(name="export")
 def export_with_login(db="production", day=date(2026, 1, 2), password="tiger"):
     pass
 
 
 def test_plain_defaults_are_passed_on_beside_a_password(caplog):
-    with caplog.at_level(logging.INFO), LocalCluster(export_with_login, load) as cluster:
+    with caplog.at_level(logging.INFO), LocalCluster(job(name="export")(export_with_login), load) as cluster:
         assert cluster.flow("export").steps["load"].result == {"db": "production", "day": "2026-01-02"}
     assert "do not get the default of password" in caplog.text
     assert "0.6.0" not in caplog.text
 
 
 def test_the_first_run_replaces_a_password_that_0_6_has_stored_and_warns_once(monkeypatch, caplog):
-    with LocalCluster(export_with_login, load) as cluster:
+    with LocalCluster(job(name="export")(export_with_login), load) as cluster:
         with monkeypatch.context() as patch:
             patch.setattr("peercron.jobs.signature_defaults.is_secret_default", lambda *_: False)
             cluster.flow("export")
@@ -117,7 +116,7 @@ def test_a_password_that_is_given_for_the_first_function_is_no_typo_for_a_step()
     def check(db):
         return {"db": db}
 
-    with LocalCluster(export_with_login, check) as cluster:
+    with LocalCluster(job(name="export")(export_with_login), check) as cluster:
         assert cluster.flow("export", password="other").steps["check"].result == {"db": "production"}
 
 

@@ -7,16 +7,12 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import tomllib
 from collections.abc import Iterator
 from datetime import datetime
-from enum import StrEnum
 from typing import Any, get_args, get_origin
 
-from peercron.core.limits import TIMEOUT_MS_MAX
-from peercron.formats.jobspec import python_values as values
 from peercron.formats.jobspec.inner_tables import Table
-from peercron.formats.jobspec.schema import JOB_KEYS, UNASKED_KEYS, JobTable, KeyField, fields_of
+from peercron.formats.jobspec.schema import JOB_KEYS, JobTable, KeyField, fields_of
 from tests.style.job_keys_page import PAGE, alternatives, is_a, tables_in, with_tables
 from tests.style.project_tools import ROOT
 
@@ -51,8 +47,6 @@ from collections.abc import Mapping, Sequence
 from datetime import date, datetime, timedelta
 from typing import Final, TypedDict
 
-from peercron.formats.jobspec import python_values as values
-from peercron.formats.jobspec.python_values import LaterKey
 from peercron.jobs.pools import Pool
 
 Span = str | timedelta
@@ -86,7 +80,7 @@ def _python_type(field: KeyField) -> str:
     if key.python is not None and key.python.type:
         return key.python.type
     if key.duration:
-        return "Span | float" if key.since > 2 else "Span"
+        return "Span | float"
     short = [_python_type(fields_of(table)[key.main_key]) for table in tables_in(field) if key.main_key]
     return " | ".join([*short, *map(_python_type_of, alternatives(field))])
 
@@ -116,53 +110,16 @@ def _typed_dicts() -> Iterator[str]:
                 yield _typed_dict(f"{name}(TypedDict{'' if is_total else ', total=False'})", inner)
     at = {"at": fields.pop("at")}
     about = '"""All of `JobKeys` but `at`, which is a parameter of `once`."""'
-    yield _typed_dict("OnceKeys(TypedDict, total=False)", fields, about, "in_process: bool")
-    about = '"""The keys of jobs.toml that a Python job may have, and `in_process`."""'
+    yield _typed_dict("OnceKeys(TypedDict, total=False)", fields, about, "in_process: bool", "tz: str | None")
+    about = '"""The keys of jobs.toml that a Python job may have, `in_process`, and `tz` for `timezone`."""'
     yield _typed_dict("JobKeys(OnceKeys, total=False)", at, about)
 
 
-def _example(field: KeyField) -> object:
-    if field.key.example:
-        return tomllib.loads(f"value = {field.key.example}")["value"]
-    return {name: _example(inner) for table in tables_in(field) for name, inner in fields_of(table).items()}
-
-
-def _by_type(field: KeyField) -> tuple[str, str, str]:
-    """Return the test of a value, the form to write and the further test of a keyword, as its type has them."""
-    kind = alternatives(field)[0]
-    like = f"like {_example(field)!r}".replace("'", '"')
-    if field.key.duration:
-        return "is_duration", f"a duration {like}, at most {TIMEOUT_MS_MAX // 86_400_000} days", "is_seconds"
-    if is_a(kind, Table):
-        return f"is_table_with({', '.join(map(repr, fields_of(kind)))})", like, ""
-    if is_a(kind, StrEnum):
-        return f"is_one_of({', '.join(repr(str(each)) for each in kind)})", f"one of {', '.join(kind)}", ""
-    plain = {str: (values.is_text, "text"), bool: (values.is_boolean, "True or False")}
-    plain |= {int: (values.is_integer, "a whole number"), tuple: (values.is_text_or_list, f"a list {like}")}
-    test, form = plain.get(get_origin(kind) or kind, (None, like))
-    return test.__name__ if test else "", form, ""
-
-
-def _later_keys() -> Iterator[str]:
-    for name, field in _FIELDS.items():
-        if (python := field.key.python) is not None and field.key.since > 2:
-            fits, form, fits_keyword = _by_type(field)
-            fits = python.fits.__name__ if python.fits else fits
-            fits_keyword = python.fits_keyword.__name__ if python.fits_keyword else fits_keyword
-            assert fits, f"{name}: its Key needs python=InPython(fits=…)"
-            more = f", values.{fits_keyword}" if fits_keyword else ""
-            yield f"{name!r}: LaterKey(values.{fits}, {python.form or form!r}{more}),"
-
-
 def python_keys() -> str:
-    not_attributes = tuple(name for name, key in JOB_KEYS.items() if key.python is None or name == "name")
+    not_attributes = tuple(name for name, key in JOB_KEYS.items() if key.python is None)
     lists = f"""\
-#: Keys of jobs.toml that are not copied from the attributes of a class.
+#: Keys of jobs.toml that a Python job cannot have.
 NOT_ATTRIBUTES: Final = frozenset({not_attributes})
-#: An application sends these keys unasked; see `formats.jobspec.schema.UNASKED_KEYS`.
-UNASKED_KEYS: Final = {UNASKED_KEYS}
-#: The keys that came after release 0.2.0.
-LATER_KEYS: Final = {{{"".join(_later_keys())}}}
 """
     return "\n".join([_PYTHON_KEYS + lists, *_typed_dicts()])
 

@@ -443,18 +443,11 @@ def test_a_job_that_waits_for_ever_raises_stuck() -> None:
 
 
 def test_an_invalid_class_raises_config_error() -> None:
-    class Odd(Job):
-        shedule = "* * * * *"
-
-        async def run(self, ctx: Any) -> None: ...
-
     class Late(Job):
         timeout = "soon"
 
         async def run(self, ctx: Any) -> None: ...
 
-    with pytest.raises(ConfigError, match="did you mean schedule"):
-        LocalCluster(Odd)
     with pytest.raises(ConfigError, match="timeout: 'soon' is not a duration"):
         LocalCluster(Late)
 

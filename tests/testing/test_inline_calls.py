@@ -300,14 +300,3 @@ def test_misuse_is_an_error(calls):
         InlineCalls().run_waiting_sync()
     with pytest.raises(TypeError, match="has no calls"):
         calls.of("note")
-
-
-def test_a_keyword_without_effect_gets_its_warning_once(caplog):
-    @job(max_retries=1)
-    def left_over():
-        pass
-
-    with InlineCalls():
-        left_over.enqueue_sync()
-        left_over.enqueue_sync()
-    assert caplog.text.count('max_retries has no effect: write retry={"max": 1}') == 1

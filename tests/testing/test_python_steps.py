@@ -8,7 +8,6 @@ import pytest
 
 from peercron import job
 from peercron.errors import ConfigError
-from peercron.jobs.class_keys import key_warnings
 from peercron.testing import InlineCalls, LocalCluster
 
 EACH = {"after": "listing", "for_each": {"step": "listing", "result": "xs", "param": "x"}}
@@ -105,7 +104,9 @@ def test_a_step_gets_the_argument_of_a_call_in_place_of_the_default():
     ],
 )
 def test_the_advice_for_a_foreign_key_keeps_its_value(keys, advice):
-    assert advice in next(key_warnings(job(**keys)(lambda: 0)))
+    with pytest.raises(ConfigError) as caught:
+        job(**keys)(lambda: 0)
+    assert advice in str(caught.value)
 
 
 @pytest.mark.parametrize("cluster", [LocalCluster, lambda _: InlineCalls()])

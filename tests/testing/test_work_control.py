@@ -168,12 +168,12 @@ def test_jobs_that_disagree_about_a_pool_are_refused():
         LocalCluster(fetch, Upload)
 
 
-def test_a_missing_pool_is_named(caplog):
+def test_a_missing_pool_is_refused():
     @job(pool="db")
     def fetch(): ...
 
-    LocalCluster(fetch).close()
-    assert 'pools=[peercron.Pool("db", 1)]' in caplog.text
+    with pytest.raises(ConfigError, match=r'pools=\[peercron.Pool\("db", 1\)'):
+        LocalCluster(fetch)
 
 
 def test_inline_calls_wait_for_no_rate_but_refuse_an_invalid_one():

@@ -12,7 +12,6 @@ from typing import Annotated, Any, Literal, get_args, get_origin
 
 from peercron.core.model.policies import Mode
 from peercron.first_use import dataclass, lazy_pattern
-from peercron.formats.jobspec.python_values import Test
 
 #: Forms of values that have a name. The OpenAPI document has a schema for each.
 Form = Literal[
@@ -52,10 +51,6 @@ class InPython:
 
     #: The type for type checkers, in the names of `jobs.keys`.
     type: str = ""
-    #: For a key that came after level 2: the fields of its `python_values.LaterKey`.
-    fits: Test | None = None
-    form: str = ""
-    fits_keyword: Test | None = None
 
 
 _BY_TYPE = InPython()

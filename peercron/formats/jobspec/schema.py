@@ -23,7 +23,6 @@ from peercron.core.model.policies import (
     Quorum,
     Require,
 )
-from peercron.formats.jobspec import python_values as values
 from peercron.formats.jobspec.inner_tables import (
     ApplicationTable,
     CalendarTable,
@@ -129,7 +128,6 @@ class JobTable(Table):
             limits={"maxItems": limits.TAGS_MAX},
             within_team=True,
             since=3,
-            python=InPython(form='a list like ["billing"]', fits_keyword=values.is_set),
         ),
     ] = ()
     schedule: Annotated[
@@ -209,7 +207,7 @@ class JobTable(Table):
             type_text="date or instant",
             within_team=True,
             since=4,
-            python=InPython(fits=values.has_year, type="str | date", form='a date or an instant, like "2026-12-01"'),
+            python=InPython(type="str | date"),
         ),
     ] = None
     not_after: Annotated[
@@ -222,7 +220,7 @@ class JobTable(Table):
             type_text="date or instant",
             within_team=True,
             since=4,
-            python=InPython(fits=values.has_year, type="str | date", form='a date or an instant, like "2026-12-01"'),
+            python=InPython(type="str | date"),
         ),
     ] = None
     when: Annotated[
@@ -264,7 +262,6 @@ class JobTable(Table):
             main_key="overlap",
             within_team=True,
             since=3,
-            python=InPython(fits=values.is_flow, form='like {"overlap": "forbid", "within": "4h"}'),
         ),
     ] = msgspec.field(default_factory=FlowTable)
     queue: Annotated[
@@ -511,7 +508,6 @@ class JobTable(Table):
             in_defaults=False,
             within_team=True,
             since=5,
-            python=InPython(fits=values.is_table_of_tables, form='like {"day": {"default": "monday"}}'),
         ),
     ] = None
     timezone: Annotated[
@@ -606,10 +602,6 @@ class JobTable(Table):
             default_text="none: the members",
             limits={"uniqueItems": True, "maxItems": limits.GROUPS_PER_JOB_MAX},
             since=4,
-            python=InPython(
-                fits=values.names_groups,
-                form='a list of groups of workers; concurrency={"per_node": 4} sets the runs at a time',
-            ),
         ),
     ] = ()
     where: Annotated[
@@ -669,11 +661,6 @@ class JobTable(Table):
             tasks=(*_COMMANDS, "class", "container"),
             within_team=True,
             since=4,
-            python=InPython(
-                fits=values.is_reference,
-                fits_keyword=values.is_absolute_path,
-                form='like {"file": "/srv/shop/.env"}, with an absolute path',
-            ),
         ),
     ] = None
     user: Annotated[
@@ -772,7 +759,6 @@ class JobTable(Table):
             tasks=(*_COMMANDS, "container", "class"),
             within_team=True,
             since=4,
-            python=InPython(form='like {"success": [24]} or {"no_retry": [1]}'),
         ),
     ] = None
     jitter: Annotated[
@@ -832,7 +818,6 @@ class JobTable(Table):
             section="Alerts",
             main_key="to",
             since=3,
-            python=InPython(fits=values.names_channels, form='a list of channels like ["ops"]'),
         ),
     ] = msgspec.field(default_factory=NotifyTable)
     expect: Annotated[
@@ -842,7 +827,6 @@ class JobTable(Table):
             section="Alerts",
             within_team=True,
             since=3,
-            python=InPython(form='like {"start": "5m", "end": "1h", "success": "1d"}'),
         ),
     ] = msgspec.field(default_factory=ExpectationsTable)
     ping: Annotated[
@@ -855,7 +839,6 @@ class JobTable(Table):
             type_text="text or reference",
             form="text_or_reference",
             since=3,
-            python=InPython(fits=values.is_url_or_reference, form='a URL, or like {"env": "PING_URL"}'),
         ),
     ] = None
     ping_reference: Annotated[
@@ -880,7 +863,7 @@ class JobTable(Table):
             beside=('ping = {file = "/run/secrets/ping-url"}',),
             within_team=True,
             since=4,
-            python=InPython(fits=values.names_signals, type="Sequence[str]", form='a list of "start" and "fail"'),
+            python=InPython(type="Sequence[str]"),
         ),
     ] = ()
     keep: Annotated[
@@ -891,7 +874,6 @@ class JobTable(Table):
             section="What is kept",
             within_team=True,
             since=3,
-            python=InPython(form='like {"history": "30d", "output": "7d"}'),
         ),
     ] = msgspec.field(default_factory=KeepTable)
     keep_result: Annotated[
@@ -983,7 +965,6 @@ class JobTable(Table):
             in_defaults=False,
             within_team=True,
             since=6,
-            python=InPython(form="the name of a param"),
         ),
     ] = None
     calendar: Annotated[
@@ -1070,7 +1051,6 @@ class JobTable(Table):
             in_defaults=False,
             within_team=True,
             since=4,
-            python=InPython(fits=values.is_plain_integer),
         ),
     ] = None
     for_each: Annotated[
@@ -1083,7 +1063,7 @@ class JobTable(Table):
             in_defaults=False,
             within_team=True,
             since=6,
-            python=InPython(type="ForEachKeys", form='like {"step": "list", "result": "files", "param": "file"}'),
+            python=InPython(type="ForEachKeys"),
         ),
     ] = None
     max_failures: Annotated[
@@ -1099,7 +1079,6 @@ class JobTable(Table):
             in_defaults=False,
             within_team=True,
             since=4,
-            python=InPython(fits=values.is_count_or_share, form='a whole number, or like "10%"'),
         ),
     ] = None
     paused: Annotated[

@@ -53,13 +53,6 @@ async def test_the_pool_follows_the_code_and_a_restart_writes_nothing(site):
     assert await site.start(module("shop", pool="")) == (5, "")
 
 
-async def test_each_start_warns_of_a_priority_that_loses_the_rate_of_its_pool(site):
-    urgent = {"rate": "20/10s", "queue": "shop", "priority": 10}
-    for _ in range(2):
-        assert "write concurrency={'per_node': 10}" in (await site.start(module("shop", **urgent)))[1]
-    assert await site.start(module("shop", **urgent, concurrency={"per_node": 10})) == (10, "")
-
-
 async def test_what_an_operator_sets_lasts_until_the_declaration_changes(site):
     await site.start(module("shop"))
     done(site.state, SetPool("api", 0))
