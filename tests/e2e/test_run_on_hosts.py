@@ -215,7 +215,6 @@ def test_a_host_that_is_left_out_is_named(fleet):
 def test_a_script_has_its_name_on_a_worker_and_its_files_stay(fleet, tmp_path):
     (script := tmp_path / "dump.sh").write_text('basename "$0" > "$(dirname "$0")/name"; dirname "$0"\n')
     once = peercron(fleet, *ON_WEB, "--where", 'name == "w1"', "--script", str(script))
-    assert "note: script: line 1 looks for files beside" in once.stderr
     (folder,) = [Path(word) for word in once.stdout.split() if "/peercron-run-" in word]
     assert (folder / "name").read_text() == "dump.sh\n"
     shutil.rmtree(folder.parent)

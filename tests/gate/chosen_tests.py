@@ -140,7 +140,6 @@ OF_FOLDERS = (
     "tests/system/host/test_exec_errors.py",
     "tests/system/net/tls/test_certificates.py",
     "tests/system/redaction",
-    "tests/system/shell/test_escaped_percent.py",
     "tests/system/test_linux.py",
     "tests/testing/test_inline_calls_in_django.py",
     "tests/upgrade/test_cluster_without_tokens.py",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tomllib
 from contextlib import nullcontext
 from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any, cast
@@ -11,11 +10,12 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import conflict_advice
-from peercron.cli.jobs.jobs_toml import apply_changes, note_likely_slips, plan_changes, print_changes
+from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes, print_changes
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import print_line, print_message, short_name
-from peercron.errors import ConfigError, PeercronError, Refused
+from peercron.errors import ConfigError, PeercronError, Problem, Refused
 from peercron.formats.api import routes
+from peercron.formats.jobspec.jobs_toml import parse_jobs
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs import JobView
@@ -113,10 +113,16 @@ def _edited(options: Options, key: str, texts: list[str]) -> tuple[dict[str, Any
             return {}, []
         texts.append(text)
         try:
-            document = tomllib.loads(text)
-            note_likely_slips([("edited text", text)])
+            document = _parsed(text)
             return document, _plan(options, key, document)
-        except (tomllib.TOMLDecodeError, ConfigError) as error:
+        except ConfigError as error:
             print_line(f"not valid: {error}", err=True)
             if not _confirm(options, "Edit again?"):
                 raise click.Abort from None
+
+
+def _parsed(text: str) -> dict[str, Any]:
+    try:
+        return parse_jobs(text)
+    except ValueError as error:
+        raise ConfigError([Problem("", str(error))]) from None

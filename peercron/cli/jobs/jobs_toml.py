@@ -64,14 +64,6 @@ def open_files(paths: Sequence[str], options: Options) -> FileSet:
     return files
 
 
-def note_likely_slips(texts: Iterable[tuple[str, str]]) -> None:
-    """Print the notes on job files, each given as (name, text). A node gets only their content."""
-    from peercron.formats.jobspec.likely_slips import notes_on_files
-
-    for note in notes_on_files(texts):
-        print_line(f"note: {note}", err=True)
-
-
 @contextmanager
 def located_problems(files: FileSet, options: Options) -> Iterator[None]:
     """Add files, lines and job names to a ConfigError or a refusal. JSON output keeps the key paths, for programs."""

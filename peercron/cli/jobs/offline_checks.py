@@ -8,7 +8,7 @@ import click
 
 from peercron.cli.jobs.jobs_toml import located_problems, open_files
 from peercron.cli.options import PATH, common, options_of
-from peercron.cli.output import print_line, print_result, print_rows, short_name
+from peercron.cli.output import print_result, print_rows, short_name
 from peercron.units import counted
 
 
@@ -26,7 +26,6 @@ def check(paths: tuple[str, ...]) -> None:
     Prints each problem with its file and line, and then exits with 2. Only `peercron plan` can tell whether the files
     fit the cluster, for example whether a pool exists that no file declares.
     """
-    from peercron.formats.jobspec.commands import notes_without_cluster
     from peercron.formats.jobspec.parse import read_document
     from peercron.formats.jobspec.refusals import refuse_cycle
 
@@ -35,10 +34,6 @@ def check(paths: tuple[str, ...]) -> None:
     with located_problems(files, options):
         document = read_document(files.document)
         refuse_cycle(document)
-    on_defaults = [(key, note) for key, notes in files.notes_on_defaults().items() for note in notes]
-    places = {spec.key: place for place, spec in enumerate(document.specs)}
-    for key, note in sorted([*notes_without_cluster(document), *on_defaults], key=lambda each: places[each[0]]):
-        print_line(f"note: {short_name(key)}: {note}", err=True)
     jobs, names = [spec.key for spec in document.specs], [file.name for file in files.files]
     if options.output == "name":
         print_rows(options, [{"job": short_name(key)} for key in jobs], (), "job")

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 import click
 
 from peercron.cli.options import PATH
-from peercron.cli.output import print_data_line, print_line
+from peercron.cli.output import print_data_line
 from peercron.system.redaction.credentials import without_passwords
 
 
@@ -40,10 +38,3 @@ def print_script_diff(before: str, after: str) -> None:
     print_data_line("    script:")
     for line in script_diff(before, after):
         print_data_line(f"      {without_passwords(line)}")
-
-
-def print_script_notes(notes: Iterable[str]) -> None:
-    """Print those notes on a job that concern its script, to standard error."""
-    for note in notes:
-        if note.startswith("script: "):
-            print_line(f"note: {note}", err=True)

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
-from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.jobs import Definition
-from peercron.core.model.resources import DeclaredPool, Resource
-from peercron.core.names import short_name
+from peercron.core.model.resources import Resource
 from peercron.core.row_copies import replace
 from peercron.errors import ConfigError
-from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
-from peercron.formats.jobspec.definition_notes import keys_without_effect, probable_mistakes
 from peercron.formats.jobspec.jobs_toml import open_jobs_file
-from peercron.formats.jobspec.likely_slips import notes_on_files
 from peercron.formats.jobspec.parse import JobsDocument, read_document
 from peercron.formats.jobspec.problem_locations import located
 
@@ -45,31 +40,17 @@ def apply_command(document: JobsDocument, prune: bool, *, take_over: bool = Fals
     )
 
 
-def seed_command(path: Path, note: Callable[[str], None] = lambda _: None) -> ApplyJobs:
+def seed_command(path: Path) -> ApplyJobs:
     """Return the command for --seed, which creates what a file declares if the cluster has no jobs.
 
-    `note` gets each note on the file. Raises ConfigError if the file is invalid.
+    Raises ConfigError if the file is invalid.
     """
     jobs = open_jobs_file(str(path))
     try:
         document = read_document(jobs.document)
     except ConfigError as error:
         raise located(error, jobs) from None
-    for each in notes_on_files([(jobs.name, jobs.text)]):
-        note(each)
-    for key, text in notes_without_cluster(document):
-        note(f"{jobs.name}: job {short_name(key)}: {text}")
     return replace(apply_command(document, prune=False), only_if_empty=True, moves=())
-
-
-def notes_without_cluster(document: JobsDocument) -> Iterator[tuple[str, str]]:
-    """Yield the notes that follow from the document alone, each with the key of its job."""
-    pools = [each for each in document.resources if isinstance(each, DeclaredPool)]
-    sizes, rates = {each.name: each.size for each in pools}, {each.name: each.rate for each in pools if each.rate}
-    yield from notes_on_concurrency(ClusterState(pools=sizes, pool_rates=rates), document.specs).items()
-    for spec in document.specs:
-        notes = (*probable_mistakes(spec.definition), *keys_without_effect(spec.definition), *spec.notes)
-        yield from ((spec.key, note) for note in notes)
 
 
 def parts_of(command: ApplyJobs) -> Iterator[JobsPart]:

@@ -74,14 +74,6 @@ class FileSet:
         head = ({"owner": owners[0]} if owners else {}) | ({"more_owners": owners[1:]} if owners[1:] else {})
         return self.document | head
 
-    def notes_on_defaults(self) -> dict[str, tuple[str, ...]]:
-        """Return the notes that a reader of `document` cannot find, because it has no [defaults], by job key."""
-        if len(self.files) == 1:
-            return {}
-        from peercron.formats.jobspec.parse import notes_on_defaults
-
-        return {key: notes for file in self.files for key, notes in notes_on_defaults(file.document)}
-
     def with_file_names(self, error: ConfigError) -> ConfigError:
         """Return an error about `document` for programs: with several files, each key path begins with its file."""
 

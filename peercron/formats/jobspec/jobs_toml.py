@@ -10,16 +10,17 @@ import json
 import os
 import re
 import sys
-from collections.abc import Mapping
-from datetime import date, time
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from peercron.errors import ConfigError, Problem
 from peercron.first_use import lazy_pattern
-from peercron.formats.jobspec.jobs_file import JobsFile
+from peercron.formats.jobspec.jobs_file import JobsFile, MisplacedKey
 from peercron.formats.jobspec.problem_locations import located
 from peercron.formats.jobspec.scripts import insert_script_files
+from peercron.formats.jobspec.written_values import json_as_written
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
 from peercron.system.text.toml_errors import cure
 
@@ -51,6 +52,8 @@ def _parsed_file(path: str) -> JobsFile:
             raise ConfigError([Problem(name, f"must have at most {FILE_BYTES_MAX} bytes")])
         text = with_newlines(decode_text(data))
         return JobsFile(name, text, parse_jobs(text))
+    except MisplacedKey as error:
+        raise ConfigError([Problem(f"{name}:{error.line}", error.problems[0].message)]) from None
     except OSError as error:
         raise ConfigError([Problem(name, f"cannot be read: {error.strerror}")]) from None
     except TextError as error:
@@ -68,17 +71,25 @@ def parse_jobs(text: str) -> dict[str, Any]:
     """Parse JSON if the text starts with a brace or is a list of objects, otherwise TOML.
 
     Raises ValueError if the text is invalid. For common mistakes in TOML, the message says how to correct them.
+    Raises MisplacedKey for a key of a job below a header such as [jobs.env].
     """
     text = with_newlines(text)
     if _JSON.match(text):
-        document = json.loads(text, object_pairs_hook=_unique)
-        return document if isinstance(document, dict) else {"jobs": document}
-    import tomllib
+        document: dict[str, Any] = json_as_written(partial(_parse_json, text))
+        return document
+    from tomllib import TOMLDecodeError
+
+    from peercron.formats.jobspec.toml_text import parse_toml
 
     try:
-        return {key: _without_dates(value) for key, value in tomllib.loads(text).items()}
-    except tomllib.TOMLDecodeError as error:
+        return parse_toml(text)
+    except TOMLDecodeError as error:
         raise ValueError(f"{error}{cure(text, str(error), or_json=True)}") from None
+
+
+def _parse_json(text: str, parse_float: Callable[[str], bytes] | None) -> dict[str, Any]:
+    document = json.loads(text, object_pairs_hook=_unique, parse_float=parse_float)
+    return document if isinstance(document, dict) else {"jobs": document}
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -93,19 +104,6 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 def _name_hint(found: Mapping[str, Any]) -> str:
     return f" (the one with the name {found['name']!r})" if isinstance(found.get("name"), str) else ""
-
-
-def _without_dates(value: Any) -> Any:
-    """Convert dates and times to text, because JSON has no such types."""
-    match value:
-        case dict():
-            return {key: _without_dates(each) for key, each in value.items()}
-        case list():
-            return [_without_dates(each) for each in value]
-        case date() | time():  # datetime is a subclass of date
-            return value.isoformat()
-        case _:
-            return value
 
 
 def to_toml(document: Mapping[str, Any]) -> str:

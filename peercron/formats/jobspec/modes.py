@@ -9,6 +9,7 @@ import msgspec
 from peercron.core import limits
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import MaxFailures, Mode, OnAbsent
+from peercron.core.model.triggers import EventTrigger, HookTrigger, ManualTrigger
 from peercron.first_use import lazy_pattern
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
 from peercron.formats.jobspec.problems import AddProblem, duration_ms
@@ -23,6 +24,16 @@ _SHARE = lazy_pattern(r"([0-9]{1,3}) ?%")
 def with_implied_mode(table: dict[str, object]) -> dict[str, object]:
     """Return the table of a job with the mode that its `for_each` implies, unless it names a mode itself."""
     return table if table.get("for_each") is None else {"mode": Mode.PARALLEL.value} | table
+
+
+def locks_requests_by_value(definition: Definition) -> bool:
+    """Return whether `overlap` is "allow" by default. Otherwise a run would hold up those for other values.
+
+    Slots are still skipped, because they all have the same value. Shards and slices cannot overlap.
+    """
+    if not definition.lock_per or definition.has_numbered_shards or definition.mode in (Mode.QUEUE, Mode.SLICE):
+        return False
+    return isinstance(definition.trigger, ManualTrigger | HookTrigger | EventTrigger)
 
 
 def read_mode(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:

@@ -6,8 +6,11 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
+from peercron.core.expressions.patterns import Matcher
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import DeclaredParam, Params
+from peercron.core.reasons import ReasonError
+from peercron.core.validation.params import flaw_of_value
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.conversion import convert
 from peercron.formats.jobspec.inner_tables import ParamTable
@@ -15,6 +18,8 @@ from peercron.formats.jobspec.problems import AddProblem
 from peercron.formats.jobspec.schema import JobTable
 
 _VALUE_FORM: Final = "must be text, a number, true or false"
+#: Key of a declaration -> the key that must not stand beside it.
+_RIVALS: Final = {"choices": "pattern", "pattern": "choices", "default": "required", "required": "default"}
 
 
 def read_params(table: object, *, path: str = "params") -> Params:
@@ -67,17 +72,33 @@ def with_declarations_apart(job: dict[str, Any]) -> dict[str, Any]:
     return _without(job, "params") | ({"params": defaults} if defaults else {}) | {"declared_params": declared}
 
 
-def overridden(common: Mapping[str, object], own: Mapping[str, object]) -> dict[str, object]:
-    """Merge the params of [defaults] with those of a job. A plain value gives a declared param its default.
+def merged_params(common: Mapping[str, object], own: Mapping[str, object]) -> dict[str, object]:
+    """Merge the params of [defaults] with those of a job. A plain value is short for the param's `default`.
 
-    >>> overridden({"day": {"pattern": "...", "required": True}}, {"day": "tue"})
+    >>> merged_params({"day": {"pattern": "...", "required": True}}, {"day": "tue"})
     {'day': {'pattern': '...', 'default': 'tue'}}
     """
     merged = {**common, **own}
-    for name, value in own.items():
-        if isinstance(table := common.get(name), dict) and not isinstance(value, dict):
-            merged[name] = _without(table, "required") | {"default": value}
+    for name in common.keys() & own.keys():
+        pair = common[name], own[name]
+        if own[name] != {} and any(isinstance(each, dict) for each in pair) and not isinstance(own[name], list):
+            inherited, table = (each if isinstance(each, dict) else {"default": each} for each in pair)
+            rivals = {_RIVALS.get(key) for key, value in table.items() if value or key == "default"}
+            table = {key: value for key, value in inherited.items() if key not in rivals} | table
+            is_unfit = isinstance(pair[1], dict) and "default" not in pair[1] and _refuses_default(table)
+            merged[name] = _without(table, "default") if is_unfit else table
     return merged
+
+
+def _refuses_default(given: dict[str, object]) -> bool:
+    table = _read_table(given, "", lambda key, message: None)
+    if table is None or table.default is None:
+        return False
+    declared = DeclaredParam("", choices=tuple(map(_text, table.choices or ())), pattern=table.pattern)
+    try:
+        return bool(flaw_of_value(declared, _text(table.default), Matcher()))
+    except ReasonError:  # the reader of the job reports the invalid pattern
+        return False
 
 
 def as_patch(present: Mapping[str, object], patch: Mapping[str, object]) -> dict[str, object]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any
 from unicodedata import normalize
@@ -10,21 +10,22 @@ from unicodedata import normalize
 from peercron.core import limits
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition
-from peercron.core.model.policies import Guarantee, Mode, Overlap
+from peercron.core.model.policies import SIDE_BY_SIDE, Mode, Overlap
 from peercron.core.model.resources import Resource
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.names import is_valid_job_name, is_valid_name
 from peercron.core.reasons import split_flaw
-from peercron.core.validation.application_jobs import FIELDS_OF_APPLICATION_JOBS
 from peercron.core.validation.jobs import flaw, flaws_of_moves
 from peercron.core.validation.params import flaw_of_defaults
 from peercron.errors import ConfigError, Problem
 from peercron.first_use import dataclass, lazy_pattern
 from peercron.formats.jobspec.conversion import convert, join_path, unknown_keys
+from peercron.formats.jobspec.defaults import with_defaults
 from peercron.formats.jobspec.health_checks import read_checks
 from peercron.formats.jobspec.hidden_values import PLACEHOLDER_FLAW, keys_with_placeholders
-from peercron.formats.jobspec.lost_defaults import notes_on_lost_keys
-from peercron.formats.jobspec.modes import read_mode, with_implied_mode
-from peercron.formats.jobspec.params import overridden, without_required
+from peercron.formats.jobspec.idle_keys import idle_keys
+from peercron.formats.jobspec.modes import locks_requests_by_value, read_mode, with_implied_mode
+from peercron.formats.jobspec.params import without_required
 from peercron.formats.jobspec.policies import read_policies
 from peercron.formats.jobspec.problems import AddProblem, duration_ms
 from peercron.formats.jobspec.resources import resource_steps
@@ -33,14 +34,13 @@ from peercron.formats.jobspec.schema import (
     DEFAULTS_OF_MODE,
     DOCUMENT_KEYS,
     JOB_KEYS,
-    KEYS_OF_TASKS,
     STORED_KEYS,
     JobTable,
 )
-from peercron.formats.jobspec.spellings import respelled
 from peercron.formats.jobspec.statuses import read_status
 from peercron.formats.jobspec.task_kinds import read_task
-from peercron.formats.jobspec.triggers import DATE_KEYS, EVERY_PREFIX, TIME_KEYS, read_trigger
+from peercron.formats.jobspec.triggers import read_trigger
+from peercron.system.text.mail_addresses import invalid_address
 
 VERSION = 1
 #: Characters that people write between the words of a name, and that names cannot contain.
@@ -57,12 +57,10 @@ class JobSpec:
     definition: Definition
     paused: bool | None = None
     status: JobStatus | None = None
-    #: Sentences for `plan` about keys that have no effect, and about keys of [defaults] that the job loses.
+    #: Sentences for `plan` about what the cluster will make of the job.
     notes: tuple[str, ...] = ()
     #: The job's former keys.
     moved_from: tuple[str, ...] = ()
-    #: Whether `concurrency.per_node` is 1 only because the job has a queue; see `concurrency_notes`.
-    has_default_per_node: bool = field(default=False, compare=False)
     #: Whether `lock` was written without a namespace.
     has_short_lock: bool = field(default=False, compare=False)
 
@@ -155,16 +153,7 @@ def completed_jobs(document: Mapping[str, object]) -> list[object]:
     tables = _tables_of_jobs(document.get("jobs", []), problems)
     if problems.found:
         raise ConfigError(problems.found)
-    return [_with_defaults(table, defaults) for table in tables]
-
-
-def notes_on_defaults(document: Mapping[str, object]) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield the key and the notes of each job that loses keys of [defaults]. `completed_jobs` no longer shows that."""
-    problems = _Problems("")
-    defaults = _read_defaults(document["defaults"], problems) if document.get("defaults") else {}
-    for table in _tables_of_jobs(document.get("jobs", []), problems) if defaults else ():
-        if (notes := _notes_on_defaults(table, defaults)) and (job := _valid_job(_with_defaults(table, defaults))):
-            yield job.key, notes
+    return [with_defaults(table, defaults) for table in tables]
 
 
 def read_job(table: object, *, path: str = "", owner: str = "", may_move: bool = False) -> JobSpec:
@@ -174,22 +163,45 @@ def read_job(table: object, *, path: str = "", owner: str = "", may_move: bool =
     """
     if not isinstance(table, dict):
         raise ConfigError([Problem(path, "must be a table")])
+    spec = _read_keys(table, path=path, owner=owner, may_move=may_move)
+    if idle := idle_keys(table):
+        raise ConfigError([Problem(join_path(path, key), message) for key, message in idle.items()])
+    return spec
+
+
+def _read_keys(table: dict[str, object], *, path: str, owner: str = "", may_move: bool = False) -> JobSpec:
+    """Do the same as `read_job`, but accept keys without effect."""
     problems = _Problems(path)
     job, problems.found = convert(with_implied_mode(table), JobTable, path)
     if job is None:
         raise ConfigError(problems.found)
     for key in keys_with_placeholders(table):
         problems(key, PLACEHOLDER_FLAW)
+    if job.queue and not job.concurrency.per_node:  # the default of 1 would defeat a higher `per_job`
+        job.concurrency.per_node = job.concurrency.per_job
     definition, status = _definition(job, owner, problems), read_status(job, problems)
+    if job.overlap is None and locks_requests_by_value(definition):
+        definition = replace(definition, overlap=Overlap.ALLOW)
     moved_from = read_moved_from(job, problems, may_move=may_move)
     if not problems.found and (reason := flaw(definition) or flaw_of_defaults(definition)):
         problems(*split_flaw(reason))  # the cluster would refuse the definition
+    if not problems.found:
+        _check_effects(definition, problems)
     if problems.found:
         raise ConfigError(problems.found)
-    notes = ("pause: has no effect without paused = true",) if job.pause is not None and job.paused is None else ()
-    has_default_per_node = bool(definition.queue) and not job.concurrency.per_node
     has_short_lock = bool(definition.lock) and definition.lock != job.lock
-    return JobSpec(definition, job.paused, status, notes, moved_from, has_default_per_node, has_short_lock)
+    return JobSpec(definition, job.paused, status, moved_from=moved_from, has_short_lock=has_short_lock)
+
+
+def _check_effects(definition: Definition, add_problem: AddProblem) -> None:
+    """Refuse the keys that would not do what they say. The cluster accepts them, so that stored jobs go on running."""
+    if definition.mailto and (wrong := invalid_address(definition.mailto)) is not None:
+        add_problem("mailto", f"must be addresses like ops@example.org, with commas between them; got {wrong!r:.80}")
+    if len(definition.after) == 1 and definition.flow != SIDE_BY_SIDE:
+        add_problem("flow", "applies only to the job that begins a flow, and this job is a later step; move it there")
+    takes_items = definition.queue and definition.mode is not Mode.QUEUE
+    if definition.lock_per and takes_items and not isinstance(definition.task, ClassTask):
+        add_problem("lock_per", "an item sets no param, so all items would take one lock; give them a group instead")
 
 
 def _unknown_keys_of_document(document: object, more_keys: tuple[str, ...] = ()) -> list[Problem]:
@@ -240,14 +252,12 @@ def _read_jobs(
         yield
         path = f"jobs[{n}]"
         try:
-            spec = read_job(_with_defaults(table, defaults), path=path, owner=owner, may_move=may_move)
+            spec = read_job(with_defaults(table, defaults), path=path, owner=owner, may_move=may_move)
         except ConfigError as error:
             problems.found += error.problems
             continue
         if spec.key in specs:
             problems(f"{path}.name", f"must be unique; there are two jobs {spec.key}")
-        if notes := _notes_on_defaults(table, defaults):
-            spec = replace(spec, notes=(*spec.notes, *notes))
         specs[spec.key], paths[spec.key] = spec, path
     for key, reason in flaws_of_moves(specs, JobsDocument(tuple(specs.values())).moves):
         problems(f"{paths[key]}.moved_from", split_flaw(reason)[1])
@@ -309,8 +319,9 @@ def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
         job = {"name": "x", "schedule": "0 0 * * *", "shell": "x"} | _mode_that_allows(defaults) | defaults
         job |= {"pool": "x"} if "priority" in defaults and not defaults.get("pool") else {}
         job |= {"params": without_required(defaults["params"])} if "params" in defaults else {}
+        job.pop("keep_result", None)  # only a class may have it, so each such job checks it
         try:
-            read_job(job, path="defaults")
+            _read_keys(job, path="defaults")
         except ConfigError as error:
             found += error.problems
     problems.found += found
@@ -323,56 +334,6 @@ def _mode_that_allows(defaults: Mapping[str, object]) -> dict[str, object]:
         return {"queue": "x"}
     modes = [mode for key, mode in DEFAULTS_OF_MODE.items() if key in defaults]
     return {"mode": modes[0].value} if modes else {}
-
-
-def _notes_on_defaults(table: object, defaults: Mapping[str, object]) -> tuple[str, ...]:
-    if not isinstance(table, dict) or table.keys().isdisjoint(defaults):
-        return ()
-    allowed = _allowed_defaults(with_implied_mode(table), defaults)
-    return tuple(notes_on_lost_keys(table, allowed, _completed(table, defaults), _valid_job))
-
-
-def _valid_job(table: object) -> Definition | None:
-    try:
-        return read_job(table, may_move=True).definition
-    except ConfigError:
-        return None
-
-
-def _allowed_defaults(table: Mapping[str, object], defaults: Mapping[str, object]) -> dict[str, object]:
-    """Return the defaults that are allowed for this kind of job."""
-    schedule = table.get("schedule", EVERY_PREFIX)
-    skipped = {"dst"} if isinstance(schedule, str) and schedule.lower().startswith(EVERY_PREFIX) else set()
-    skipped |= {"timezone", "jitter", "calendar"} if not set(TIME_KEYS) & table.keys() else set()
-    skipped |= set(DATE_KEYS) if not {"schedule", "every"} & table.keys() else set()
-    guarantee, mode = table.get("guarantee"), table.get("mode", defaults.get("mode"))
-    skipped |= {"retry"} if guarantee and respelled("guarantee", guarantee, Guarantee) == "at_most_once" else set()
-    mode = respelled("mode", mode, Mode) if mode else Mode.SINGLE
-    # `flow` is a setting for the first job of a flow, so a job with `after` does not get it from [defaults].
-    skipped |= {"flow"} if "after" in table else set()
-    has_pool = table.get("pool", defaults.get("pool"))
-    skipped |= {"priority"} if not has_pool or mode == Mode.SLICE else set()
-    skipped |= {key for key, needed in DEFAULTS_OF_MODE.items() if mode != needed}
-    skipped |= {key for key, tasks in KEYS_OF_TASKS.items() if not set(tasks) & table.keys()}
-    skipped |= {"background"} if "container" in table else set()
-    skipped |= defaults.keys() - FIELDS_OF_APPLICATION_JOBS if "application" in table else set()
-    return {key: value for key, value in defaults.items() if key not in skipped}
-
-
-def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
-    return _completed(table, defaults) if isinstance(table, dict) else table
-
-
-def _completed(table: dict[str, object], defaults: Mapping[str, object]) -> dict[str, object]:
-    """Return the table of a job, completed with the defaults."""
-    table = with_implied_mode(table)
-    # An empty time zone counts as a missing one, so the default applies.
-    own = {key: value for key, value in table.items() if (key, value) != ("timezone", "")}
-    merged = _allowed_defaults(table, defaults) | own
-    for key in ("env", "params"):
-        if isinstance(value := table.get(key), dict) and isinstance(common := defaults.get(key), dict):
-            merged[key] = overridden(common, value) if key == "params" else common | value
-    return merged
 
 
 def read_moved_from(table: JobTable, add_problem: AddProblem, *, may_move: bool) -> tuple[str, ...]:

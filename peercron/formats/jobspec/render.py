@@ -1,6 +1,6 @@
 """Converts definitions to jobs as people write them. Keys with their default value are left out.
 
-Reading the result again gives the same definition.
+Reading the result again gives the same definition, apart from keys without effect, which only stored jobs have.
 """
 
 from __future__ import annotations
@@ -10,9 +10,11 @@ from dataclasses import fields
 from typing import Any
 
 from peercron.core.model.jobs import Definition
+from peercron.core.model.policies import Overlap
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
 from peercron.formats.jobspec.health_checks import render_check
-from peercron.formats.jobspec.modes import render_mode
+from peercron.formats.jobspec.idle_keys import idle_keys, without_keys
+from peercron.formats.jobspec.modes import locks_requests_by_value, render_mode
 from peercron.formats.jobspec.parse import VERSION
 from peercron.formats.jobspec.policies import render_policies
 from peercron.formats.jobspec.schema import JOB_KEYS, STORED_KEYS
@@ -59,6 +61,8 @@ def render_job(definition: Definition, *, paused: bool = False, owner: str = "")
     table |= render_task(definition.task)
     if definition.is_forbid_explicit:
         table["overlap"] = str(definition.overlap)
+    elif locks_requests_by_value(definition):  # without the key, the runs of a job from 0.7.0 would begin to overlap
+        table["overlap"] = str(Overlap.QUEUE_ALL)
     for key in ("overlap", "guarantee", "on_disconnect"):
         if (value := getattr(definition, key)) != getattr(DEFAULTS, key):
             table[key] = str(value)
@@ -71,4 +75,4 @@ def render_job(definition: Definition, *, paused: bool = False, owner: str = "")
         table["checks"] = [render_check(check) for check in definition.checks]
     if paused:
         table["paused"] = True
-    return table
+    return without_keys(table, idle_keys(table))

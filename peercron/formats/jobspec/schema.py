@@ -546,7 +546,7 @@ class JobTable(Table):
         Overlap | None,
         Key(
             "what happens to a new run while an earlier one [is running or waiting](../retries.md#overlap); without "
-            "this key, a scheduled slot is skipped, and all other work waits",
+            "this key, a scheduled slot is skipped, and all other work waits, unless the job has `lock_per`",
             section="Missed slots and overlap",
             example='"queue_one"',
             within_team=True,
@@ -568,6 +568,7 @@ class JobTable(Table):
         Key(
             "what to do with slots that no node could start in time",
             section="Missed slots and overlap",
+            beside=('every = "1h"',),
             main_key="policy",
             within_team=True,
         ),
@@ -755,7 +756,7 @@ class JobTable(Table):
         Key(
             "exit codes that count as success, or are worth a retry",
             section="Retries",
-            beside=('shell = "true"',),
+            beside=('shell = "true"', "retry = 3"),
             tasks=(*_COMMANDS, "container", "class"),
             within_team=True,
             since=4,

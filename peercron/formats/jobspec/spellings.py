@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from datetime import date, datetime
 from enum import StrEnum
+from functools import cache
 from typing import Any, get_args, get_origin
 
 from peercron.first_use import lazy_pattern
@@ -112,6 +113,7 @@ def respelled(key: str, value: Any, annotation: Any, declared: Key = PLAIN) -> A
     return _respelled_text(key, value, options, items) if isinstance(value, str) else value
 
 
+@cache
 def _types(table: Any) -> list[tuple[Any, Key]]:
     import msgspec
 

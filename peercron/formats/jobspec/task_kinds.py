@@ -53,6 +53,7 @@ from peercron.formats.jobspec.schema import KEYS_OF_TASKS, TASK_KEYS, JobTable, 
 from peercron.formats.jobspec.scripts import checked_script
 from peercron.system.redaction.credentials import shown_address
 from peercron.system.shell.inner_shells import flaw_of_inner_shells
+from peercron.system.shell.scripts import DEFAULT_INTERPRETER, interpreter_of
 from peercron.units import format_size, parse_size
 
 #: peercron sets the variables with this prefix. They tell a process which run it belongs to, so jobs must not set them.
@@ -71,8 +72,9 @@ def read_task(table: JobTable, add_problem: AddProblem) -> Task:
         offered = [key for key in TASK_KEYS if key not in _NOT_OFFERED or key in given]
         add_problem(given[1] if given else "command", exactly_one_of(offered, given))
     for key, tasks in KEYS_OF_TASKS.items():
-        if getattr(table, key) is not None and given and not set(tasks) & set(given):
+        if getattr(table, key) not in (None, "") and given and not set(tasks) & set(given):
             hint = _KEYS_IN_CONTAINER.get(key, "") if "container" in given else ""
+            hint += '; user = "" leaves out that of [defaults]' * (key == "user")
             offered = [task for task in tasks if task not in _NOT_OFFERED]
             add_problem(key, f"allowed only with {' or '.join(offered)}{hint}")
     if table.http is not None:
@@ -125,6 +127,8 @@ def _command(table: JobTable, add_problem: AddProblem) -> CommandTask:
         add_problem("command", 'must start with a program, like ["python", "report.py"]')
     if table.shell is not None and not shell.strip():
         add_problem("shell", "must not be empty")
+    if interpreter_of(shell.lstrip("\ufeff \t\r\n")) != [DEFAULT_INTERPRETER]:
+        add_problem("shell", "must not have a #! line, which /bin/sh would ignore; give the text as script")
     for key, texts in (("command", argv), ("shell", (shell,))):
         if any("\0" in text for text in texts):
             add_problem(key, "must not contain a NUL character")
@@ -316,7 +320,9 @@ def _http(table: HttpTable, add_problem: AddProblem) -> HttpTask:
 
 
 def _text_or_reference(key: str, value: object, add_problem: AddProblem) -> str | Reference | None:
-    return value if isinstance(value, str) else parse_reference(key, value, add_problem, ("prefix", "mask"))
+    if isinstance(value, str | int) and not isinstance(value, bool):
+        return str(value)
+    return parse_reference(key, value, add_problem, ("prefix", "mask"))
 
 
 def _expected_json(value: object, add_problem: AddProblem) -> str:
@@ -354,7 +360,10 @@ def _body(table: HttpTable, add_problem: AddProblem) -> tuple[bytes, dict[str, o
     if table.json is not msgspec.UNSET:
         if "content-type" not in {name.lower() for name in headers}:
             headers["Content-Type"] = "application/json"
-        return json.dumps(table.json, separators=(",", ":"), default=str).encode(), headers
+        try:
+            return json.dumps(table.json, separators=(",", ":"), default=str, allow_nan=False).encode(), headers
+        except ValueError:
+            add_problem("http.json", "must not have inf or nan, which JSON lacks; write them in quotes")
     try:
         return base64.b64decode(table.body_base64 or "", validate=True) or (table.body or "").encode(), headers
     except (binascii.Error, ValueError):

@@ -72,7 +72,7 @@ _PROBE_RESULTS: Final = {"good": True, "bad": False}
 
 
 def read_trigger(table: JobTable, add_problem: AddProblem) -> Trigger:
-    if table.schedule is not None and table.schedule.lower().startswith(EVERY_PREFIX):
+    if table.every is None and table.schedule is not None and table.schedule.lower().startswith(EVERY_PREFIX):
         table.schedule, table.every = None, table.schedule
     if table.timezone:
         table.timezone = zone_in_any_case(table.timezone)
@@ -87,10 +87,10 @@ def read_trigger(table: JobTable, add_problem: AddProblem) -> Trigger:
             add_problem(key, "allowed only with schedule or every")
     if given != ["schedule"] and table.timezone and zone_named(table.timezone) is None:
         add_problem("timezone", unknown_zone(table.timezone))
-    if len(given) == 1 and given[0] in TIME_KEYS:
-        return _time_trigger(given[0], table, add_problem)
     if table.webhook_secret is not None and not table.webhook:
         add_problem("webhook_secret", "allowed only with webhook = true")
+    if len(given) == 1 and given[0] in TIME_KEYS:
+        return _time_trigger(given[0], table, add_problem)
     if table.when is not None:
         return ConditionTrigger(table.when)
     if table.webhook:

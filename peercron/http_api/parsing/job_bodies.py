@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from typing import Any
 
 from aiohttp import web
@@ -11,7 +10,6 @@ from aiohttp import web
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.jobs import TOML
 from peercron.formats.jobspec.jobs_toml import parse_jobs
-from peercron.formats.jobspec.likely_slips import MORE_SLIPS, NOTES_MAX, likely_slips
 from peercron.formats.jobspec.parse import JobSpec, read_document
 from peercron.formats.jobspec.resources import RESOURCE_TABLES
 from peercron.http_api.parsing.json_bodies import json_body
@@ -29,19 +27,6 @@ async def json_or_toml(request: web.Request) -> Any:
         raise BadRequest("body", str(error)) from None
     except (ValueError, RecursionError) as error:
         raise BadRequest("body", f"is not TOML: {error}") from None
-
-
-async def notes_on_text(request: web.Request) -> dict[int, list[str]]:
-    """Return the notes on a valid body, by the position of their job."""
-    notes: dict[int, list[str]] = {}
-    body = await request.read()
-    if request.content_type != TOML and b"params" not in body:  # spares most requests the thread
-        return notes
-    with suppress(TextError):
-        slips = await asyncio.to_thread(lambda: likely_slips(decode_text(body), NOTES_MAX + 1))
-        for count, each in enumerate(slips):
-            notes.setdefault(each.job, []).append(f"line {each.line}: {each.note if count < NOTES_MAX else MORE_SLIPS}")
-    return notes
 
 
 def only_job(document: Any) -> JobSpec:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from aiohttp import web
 
+from peercron.formats.jobspec.written_values import json_as_written
 from peercron.http_api.requests.body_fields import parse_json
 from peercron.http_api.requests.errors import BadRequest
 
@@ -17,11 +19,19 @@ async def optional_json_body(request: web.Request) -> Any:
 
 
 async def json_body(request: web.Request) -> Any:
-    """Return the parsed JSON body. Raises BadRequest if the body or its content type is not JSON.
+    """Return the parsed JSON body, whose params are as they are written. Raises BadRequest if it is not JSON."""
+    check_json_type(request)
+    try:
+        return json_as_written(partial(parse_json, await request.read()))
+    except RecursionError:
+        raise BadRequest("body", "is nested too deeply") from None
 
-    Checking the content type prevents cross-site request forgery: an HTML form can send a JSON body, but it cannot
-    declare a JSON content type.
+
+def check_json_type(request: web.Request) -> None:
+    """Raise BadRequest unless the content type is JSON.
+
+    This prevents cross-site request forgery: an HTML form can send a JSON body, but it cannot declare a JSON content
+    type.
     """
     if request.content_type != "application/json" and not request.content_type.endswith("+json"):
         raise BadRequest("header.Content-Type", "must be application/json", code="media_type", status=415)
-    return parse_json(await request.read())

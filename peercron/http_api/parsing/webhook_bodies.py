@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl
@@ -21,6 +20,7 @@ from peercron.core.queries.runs.incoming_payloads import forwards_payload
 from peercron.core.reasons import split_flaw
 from peercron.core.validation.params import flaw_of_run, only_declared
 from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.written_values import spelled_json
 from peercron.http_api.parsing.webhook_signatures import STANDARD, STRIPE
 from peercron.http_api.responses.errors import BadRequest
 
@@ -164,8 +164,8 @@ def all_params(fields: Mapping[str, Any]) -> Params:
 
 
 def _as_text(value: Any) -> str:
-    """Return a value as a run gets it: text as it is, anything else as JSON."""
-    return value if isinstance(value, str) else json.dumps(value)
+    """Return a value as a run gets it: text as it is, anything else as JSON with the sender's spelling of numbers."""
+    return value if isinstance(value, str) else spelled_json(value)
 
 
 def _short(text: Any) -> str:

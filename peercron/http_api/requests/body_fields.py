@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import msgspec
@@ -21,10 +22,12 @@ def fields_of(body: Any, known: tuple[str, ...]) -> dict[str, Any]:
     return body
 
 
-def parse_json(data: bytes) -> Any:
+def parse_json(data: bytes, float_hook: Callable[[str], object] | None = None) -> Any:
     """Parse a JSON body and return its value. Raises BadRequest if the body cannot be decoded or is not JSON."""
     try:
-        return msgspec.json.decode(data if data.isascii() and b"\0" not in data else decode_text(data))
+        return msgspec.json.Decoder(float_hook=float_hook).decode(
+            data if data.isascii() and b"\0" not in data else decode_text(data)
+        )
     except TextError as error:
         raise BadRequest("body", str(error)) from None
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -33,8 +33,6 @@ class Program(NamedTuple):
     name: str
     #: Without quotes and redirections. Variables stay as they are written.
     arguments: list[str]
-    #: The number of the line in which its command ends.
-    line: int = 1
 
 
 @dataclass(slots=True)
@@ -54,17 +52,11 @@ class _Level:
             self.words += [] if self.is_target else ["".join(self.parts)]
             self.parts, self.is_target = [], False
 
-    def end_command(self, line: int) -> Iterator[Program]:
+    def end_command(self) -> Iterator[Program]:
         self.end_word()
-        if program := program_of(self.words):
-            yield program._replace(line=line)
+        if words := list(dropwhile(_BEFORE_PROGRAM.fullmatch, self.words)):
+            yield Program(words[0].rpartition("/")[2], words[1:])
         self.words = []
-
-
-def program_of(words: Sequence[str]) -> Program | None:
-    """Return the program of one command, or None if it has only keywords and assignments."""
-    rest = list(dropwhile(_BEFORE_PROGRAM.fullmatch, words))
-    return Program(rest[0].rpartition("/")[2], rest[1:]) if rest else None
 
 
 def programs_in(text: str) -> Iterator[Program]:
@@ -73,24 +65,24 @@ def programs_in(text: str) -> Iterator[Program]:
     >>> [program[:2] for program in programs_in('''tar cf "a $(date '+%F')" /etc 2>&1 # all''')]
     [('date', ['+%F']), ('tar', ['cf', 'a ${…}', '/etc'])]
     """
-    levels, at, line = [_Level()], 0, 1
+    levels, at = [_Level()], 0
     while token := (_QUOTED if (level := levels[-1]).is_quoted else _UNQUOTED).match(text, at, TEXT_CHARS_MAX):
         kind = token.lastgroup or ""
         if token[0] == level.end and not level.is_quoted:
-            yield from levels.pop().end_command(line)
+            yield from levels.pop().end_command()
         elif kind == "substitution":
             level.parts.append(OUTPUT)
             levels.append(_Level("`" if token[0] == "`" else ")"))
         elif kind == "operator":
-            yield from level.end_command(line)
+            yield from level.end_command()
         elif kind in ("blank", "redirection"):
             level.end_word()
             level.is_target |= kind == "redirection"
         elif kind != "nothing":
             level.is_quoted ^= kind == "quote"
             level.parts.append("" if kind == "quote" else token[kind])
-        at, line = token.end(), line + token[0].count("\n")
-    yield from levels[-1].end_command(line)
+        at = token.end()
+    yield from levels[-1].end_command()
 
 
 def shell_and_line(words: Sequence[str]) -> tuple[str, str]:

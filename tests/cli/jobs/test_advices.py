@@ -134,8 +134,6 @@ PAUSED_BY_IMPORT: Final = do(
 SECOND_NODE: Final = do(OpenSession(info("n2"), 1))
 PER_CUSTOMER: Final = 'lock = "db"\nlock_per = "customer"'
 SYNC: Final = "[pools.db]\nsize = 1\n" + job('mode = "parallel"', "sync = true", 'pool = "db"')
-URGENT: Final = '[pools.db]\nsize = 5\nrate = "5/1s"\n' + job('queue = "mail"', 'pool = "db"', "priority = 10")
-PER_JOB: Final = job('queue = "mail"', "concurrency = {per_job = 3}")
 CALENDAR: Final = 'calendar = {include = ["open"]}'
 URL: Final = "http://127.0.0.1:9/run"
 FLOW: Final = job("webhook = true", 'overlap = "queue_all"') + job(
@@ -157,23 +155,9 @@ NOTES: Final = {
         [f'+{IT} = {{gap = "skip"}}'],
         stays="`dst`",
     ),
-    "a lock for each value": Case(
-        job(PER_CUSTOMER, 'params = {customer = "a"}'), 'overlap = "allow"', [f"+{IT}"], {"overlap": "allow"}
-    ),
-    "a rolling run": Case(job('mode = "parallel"', "concurrency = {per_job = 1}"), "timeout", [f'+{IT} = "1h"']),
     "a barrier, with a larger pool": Case(SYNC, "larger size", [("size = 1", "size = 2")], given=[SECOND_NODE]),
     "a barrier, with fewer parts": Case(SYNC, "count", [f"+{IT} = 1"], given=[SECOND_NODE]),
     "false alarms": Case(job('expect = {success = "1h"}'), "allow more than this gap", [('s = "1h"', 's = "65m"')]),
-    "exit codes without retry": Case(job("exit_codes = {retry = [75]}"), "retry", [f"+{IT} = 3"]),
-    "per_job alone": Case(
-        PER_JOB,
-        "concurrency = {per_job = 3, per_node = 3}",
-        [("concurrency = {per_job = 3}", IT)],
-        {"concurrency": {"per_job": 3, "per_node": 3}},
-    ),
-    "per_job alone, as meant": Case(PER_JOB, "set per_node to 1", [("= 3}", "= 3, per_node = 1}")]),
-    "a priority": Case(URGENT, "concurrency = {per_node = 5}", [f"+{IT}"], {"concurrency": {"per_node": 5}}),
-    "a priority, as meant": Case(URGENT, "set per_node to 1", ["+concurrency = {per_node = 1}"]),
     "an inherited default": Case(
         job('params = {db = "live"}', name="first") + job(AFTER),
         "its own default in `params`",
@@ -183,9 +167,6 @@ NOTES: Final = {
     # These notes are about things that the cluster lacks.
     "no pool": Case(job('pool = "db"'), "peercron pool set db SIZE", [IT]),
     "no channel": Case(job('notify = {to = ["chat"]}'), "peercron channel set chat …", [IT]),
-    "no receiver": Case(
-        job("notify = {after = 2}"), "to", [("after", f'{IT} = ["chat"], after')], given=["peercron channel set chat …"]
-    ),
     "no secret": Case(
         job('env = {DSN = {secret = "dsn"}}'), "peercron secret set ops/dsn", [IT], given=[has_cluster_secret]
     ),
@@ -236,59 +217,7 @@ NOTES: Final = {
         [lambda shell: shell.ok("apply", "-f", "-", stdin='owner = "crm"\n[pools.db]\nsize = 3')],
         given=['[pools.db]\nsize = 1\nowner = "crm"\n' + job()],
     ),
-    # Commands and scripts.
-    "a line as a program": Case(job('command = ["ls -l"]'), "shell", [('command = ["ls -l"]', f'{IT} = "ls -l"')]),
-    "a #! line in shell": Case(job('shell = """\n#!/bin/bash\nls"""'), "script", [("shell", IT)]),
-    "an indented #! line in shell": Case(
-        job('shell = """\n  #!/bin/bash\n  ls"""'),
-        "remove the blanks before that line",
-        [("shell", "script"), ("  #!", "#!")],
-    ),
-    "docker run": Case(
-        job('shell = "docker run app work"'),
-        'container = {image = "…", command = […]}',
-        [('shell = "docker run app work"', IT), ('"…"', '"app"'), ("…", '"work"')],
-    ),
-    "a script without #!": Case(job('script = "import os"'), "#!/usr/bin/env python3", [("import", f"{IT}\\nimport")]),
-    "a relative path": Case(job('script = "#!/bin/sh\\n./work"'), "cwd", [f'+{IT} = "/srv"']),
-    "the folder of a script": Case(
-        job("script = '''\n#!/bin/sh\n$(dirname $0)/work'''"), "use absolute paths", [("$(dirname $0)", "/srv")]
-    ),
-    "a lock on a script": Case(
-        job("script = '''\n#!/bin/sh\nflock $0 work'''"), "lock", [("flock $0 ", ""), f'+{IT} = "db"']
-    ),
-    # HTTP and secrets.
-    "a placeholder within a URL": Case(
-        job(f'http = {{url = "{URL}/$KEY/a"}}'),
-        "put the whole text into that variable",
-        [(f'"{URL}/$KEY/a"', '{env = "NAME"}')],
-    ),
-    "a placeholder in env": Case(job('env = {DSN = "$DSN"}'), '{env = "NAME"}', [('"$DSN"', IT)]),
-    "a placeholder in a header": Case(
-        job(f'http = {{url = "{URL}", headers = {{Authorization = "Token $KEY"}}}}'),
-        '{env = "NAME", prefix = "Token "}',
-        [('"Token $KEY"', IT)],
-    ),
-    "a placeholder in a URL": Case(
-        job(f'http = {{url = "{URL}?key=$KEY"}}'),
-        f'{{env = "NAME", prefix = "{URL}?key="}}',
-        [(f'"{URL}?key=$KEY"', IT)],
-    ),
-    # The text of the file.
-    "a key below a table": Case(
-        job("[jobs.params]", 'timeout = "5m"'), "move it up", [("[jobs.params]\n", "")], {"timeout": "5m"}
-    ),
-    "a key below a table, as meant": Case(
-        job("[jobs.params]", 'timeout = "5m"'),
-        "params = {timeout = …}",
-        [('[jobs.params]\ntimeout = "5m"', IT), ("…", '"5m"')],
-        {"params": {"timeout": "5m"}},
-    ),
-    "a number as a param": Case(job("params = {v = 1.10}"), '"1.10"', [("1.10", IT)], {"params": {"v": "1.10"}}),
     # Pauses, runs and deletions.
-    "pause without paused": Case(
-        job('pause = {why = "disks"}'), "paused = true", [f"+{IT}"], {"paused": True}, stays="is paused"
-    ),
     "a pause by hand": Case(
         job(), "peercron job resume ops/bill", [IT], {"paused": False}, [job(), "peercron job pause ops/bill"]
     ),
@@ -409,7 +338,24 @@ REFUSALS: Final = {
     "a user beside a container": Case(
         job('container = {image = "app"}', 'user = "ann"'), "container.user", [('}\nuser = "ann"', ', user = "ann"}')]
     ),
+    "a #! line in shell": Case(job('shell = """\n#!/bin/bash\nls"""'), "script", [("shell", IT)]),
+    "a key below a table": Case(
+        job("[jobs.params]", 'timeout = "5m"'), "move it above", [("[jobs.params]\n", "")], {"timeout": "5m"}
+    ),
+    "a key below a table, as meant": Case(
+        job("[jobs.params]", 'timeout = "5m"'), '"timeout"', [("timeout", IT)], {"params": {"timeout": "5m"}}
+    ),
+    "a user of the defaults beside a class": Case(
+        '[defaults]\nuser = "ann"\n' + job('class = "app:Bill"'), 'user = ""', [f"+{IT}"]
+    ),
     # Keys that do not fit together.
+    "exit codes without retry": Case(job("exit_codes = {retry = [75]}"), "retry = 3", [f"+{IT}"]),
+    "overlap for items": Case(
+        job('queue = "mail"', 'overlap = "forbid"'), "concurrency = {per_job = 1}", [('overlap = "forbid"', IT)]
+    ),
+    "pause without paused": Case(
+        job('pause = {why = "disks"}'), "paused = true", [f"+{IT}"], {"paused": True}, stays="is paused"
+    ),
     "a queue with a schedule": Case(job('every = "1h"', 'queue = "mail"'), 'mode = "queue"', [f"+{IT}"]),
     "mode queue without a queue": Case(job('mode = "queue"'), 'queue = "mail"', [f"+{IT}"]),
     "max_failures with quorum": Case(

@@ -85,7 +85,7 @@ def test_a_duration_of_zero_is_not_ignored(shell: Shell) -> None:
     assert (refused.exit_code, "every" in refused.stderr) == (2, True)
     shell.ok("job", "add", "b", "--retry", "3", "--retry-base", "0", "--timeout", "0", "--shell", "true")
     assert shell.json("job", "show", "b")["retry"] == {"max": 3, "base": "0s"}
-    shell.ok("job", "add", "c", "--retry", "0", "--misfire-window", "0", "--shell", "true")
+    shell.ok("job", "add", "c", "--every", "1h", "--retry", "0", "--misfire-window", "0", "--shell", "true")
 
 
 def test_a_lost_after_of_0_differs_from_none(shell: Shell) -> None:
@@ -374,9 +374,7 @@ def test_apply_makes_the_changes_that_plan_shows(shell: Shell, tmp_path: Path) -
     assert shell.ok("job", "list", "-o", "name").split() == ["a"]
 
 
-def test_plan_notes_docker_run_and_the_views_show_a_container(shell: Shell) -> None:
-    planned = shell.ok("plan", "-f", "-", stdin='[[jobs]]\nname = "a"\nshell = "docker run app"')
-    assert "note: shell: the work of `docker run` goes on" in planned
+def test_the_views_show_a_container(shell: Shell) -> None:
     line = 'container = {image = "app:1", command = ["sync"], pull = "never"}'
     shell.ok("apply", "-f", "-", stdin=f'[[jobs]]\nname = "a"\n{line}')
     assert line in shell.ok("job", "export")
@@ -388,8 +386,6 @@ def test_plan_and_add_show_likely_mistakes(shell: Shell) -> None:
     task = 'command = ["echo hello"]\nnodes = ["n1", "n9"]\npool = "db"\n'
     job = f'[[jobs]]\nname = "a"\nschedule = "* */15 * * * *"\n{task}'
     expected = (
-        "so this runs every second of each matching minute; if you want five fields, write: */15 * * * *",
-        "note: command: 'echo hello' is read as the name of one program; use `shell` for a command line",
         "note: nodes: this cluster has no node n9; it has n1",
         "note: pool: db does not exist, so runs wait; create it: peercron pool set db SIZE",
     )
@@ -398,7 +394,6 @@ def test_plan_and_add_show_likely_mistakes(shell: Shell) -> None:
     added = shell.ok("job", "add", "b", "--node", "n9", "echo hello")
     assert "runs only by hand" in added
     assert "this cluster has no node n9" in added
-    assert "echo hello" in added
     assert "runs at 02:00 (Europe/Berlin)\n" in shell.ok(
         "job", "add", "c", "--schedule", "0 2 * * *", "--tz", "Europe/Berlin", "--shell", "true"
     )

@@ -38,6 +38,11 @@ def test_an_edited_job_is_changed_after_a_question(hello: Shell, tmp_path: Path)
     assert hello.json("job", "show", "hello")["every"] == "10m"
 
 
+def test_an_edit_keeps_the_spelling_of_a_param(hello: Shell, tmp_path: Path) -> None:
+    hello("job", "edit", "hello", "--yes", EDITOR=editor(tmp_path, "$ a params = {v = 1.10}"))
+    assert hello.json("job", "show", "hello")["params"] == {"v": "1.10"}
+
+
 def test_an_invalid_text_opens_the_editor_again(hello: Shell, tmp_path: Path) -> None:
     done = hello("job", "edit", "hello", "--yes", EDITOR=editor(tmp_path, "s/5m/often/", "s/often/7m/"), stdin="y\n")
     assert "not valid: " in done.stderr

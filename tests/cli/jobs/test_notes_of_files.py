@@ -26,7 +26,9 @@ def test_the_note_of_an_unchanged_pool_is_printed(shell: Shell, command: tuple[s
 @pytest.mark.parametrize("command", COMMANDS)
 def test_programs_get_their_rows_and_the_other_notes_on_stderr(shell: Shell, command: tuple[str, ...]) -> None:
     shell.ok("apply", "-f", "-", stdin=POOL + JOB)
-    text, on_job = KEPT_POOL + JOB + 'pause = {why = "x"}', "pause: has no effect without paused = true"
+    shell.ok("job", "pause", "a")
+    text = KEPT_POOL + JOB
+    (on_job,) = json.loads(shell.ok("plan", "-f", "-", "-o", "json", stdin=text))[0]["notes"]
     as_json = shell(*command, "-f", "-", "-o", "json", stdin=text)
     assert json.loads(as_json.stdout) == [{"job": "default/a", "action": "unchanged", "notes": [on_job]}]
     assert as_json.stderr.splitlines() == [ON_POOL]
@@ -43,32 +45,6 @@ def test_the_notes_on_the_whole_file_come_before_the_last_line(
     monkeypatch.setattr(jobs_toml, "_send", lambda *args, **more: send(*args, **more) | {"notes": ["one", "two"]})
     assert shell.ok(*command, "-f", "-", stdin=JOB).splitlines()[-3:-1] == ["note: one", "note: two"]
     assert shell(*command, "-f", "-", "-o", "json", stdin=JOB).stderr == "note: one\nnote: two\n"
-
-
-DEFAULTS = '[defaults]\nexpect = {success = "26h"}\n'
-LOST = "expect: the job's own table replaces that of [defaults], so the job lacks expect.success; "
-
-
-@pytest.mark.parametrize("output", ["table", "json", "name"])
-def test_several_files_get_the_notes_of_one(shell: Shell, tmp_path: Path, output: str) -> None:
-    (first := tmp_path / "a.toml").write_text(f'{DEFAULTS}{JOB}expect = {{end = "1h"}}\npool = "db"')
-    (tmp_path / "b.toml").write_text("jobs = []")
-    for command in ("plan", "apply"), ("plan",):
-        one, several = (shell("plan", "-f", str(path), "-o", output) for path in (first, tmp_path))
-        assert LOST in one.output
-        assert one.output.replace(str(first), str(tmp_path)) == several.output
-        assert LOST in shell(command[-1], "-f", str(tmp_path), "-o", output).output
-
-
-def test_job_check_has_the_notes_that_need_no_cluster(shell: Shell, tmp_path: Path) -> None:
-    (first := tmp_path / "a.toml").write_text(f'{DEFAULTS}{JOB}expect = {{end = "1h"}}\npause = {{why = "x"}}')
-    (tmp_path / "b.toml").write_text("jobs = []")
-    one, several = (shell("job", "check", str(path)) for path in (first, tmp_path))
-    assert [line.split(": ")[:3] for line in one.stderr.splitlines()] == [
-        ["note", "a", "pause"],
-        ["note", "a", "expect"],
-    ]
-    assert (one.stderr, one.exit_code) == (several.stderr, 0)
 
 
 @pytest.mark.parametrize(
@@ -108,13 +84,6 @@ def test_a_repeated_apply_has_the_notes_of_the_lost_answer(shell: Shell, monkeyp
 def test_job_add_prints_notes_that_fit_no_row_on_stderr(shell: Shell, form: tuple[str, ...]) -> None:
     result = shell("job", "add", "a", "--every", "1h", "--shell", "x", "--notify", "ops", *form)
     assert (result.stderr.startswith("note: notify: there is no channel ops"), "note" in result.stdout) == (True, False)
-
-
-@pytest.mark.parametrize("added", ['pause = {why = "x"}', 'pause = {why = "x"}\ntimeout = "1h"'])
-def test_job_edit_notes_a_key_without_effect(shell: Shell, monkeypatch: pytest.MonkeyPatch, added: str) -> None:
-    shell.ok("apply", "-f", "-", stdin=JOB)
-    monkeypatch.setattr("click.edit", lambda text, **_: text + added)
-    assert "pause: has no effect without paused = true" in shell.ok("job", "edit", "a", "--yes")
 
 
 @pytest.mark.parametrize("command", ["--apply", "--dry-run"])

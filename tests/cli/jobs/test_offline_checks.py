@@ -67,22 +67,6 @@ def test_a_hint_with_an_instant_can_be_pasted(run, tmp_path, schedule):
     assert run("check", "b.toml").exit_code == 0
 
 
-@pytest.mark.parametrize(
-    ("keys", "note"),
-    [
-        ("shell = 'date \"+\\%F\"'", "shell: `date` gets the backslash"),
-        ('shell = "true"\nschedule = "0 9-5 * * *"', "schedule: 9-5 runs through the night"),
-        ('shell = "true"\nenv = {A = "${TOKEN}"}', "env.A: ${TOKEN} is passed as it stands"),
-        ('shell = "true"\nexit_codes = {retry = [3]}', "exit_codes: the job has no `retry`"),
-    ],
-)
-def test_notes_that_follow_from_the_job_alone_are_printed(run, tmp_path, keys, note):
-    (tmp_path / "b.toml").write_text(f'[[jobs]]\nname = "b"\n{keys}\n')
-    done = run("check", "b.toml")
-    assert done.exit_code == 0
-    assert done.stderr.count(f"note: b: {note}") == 1
-
-
 @pytest.mark.parametrize("path", ["jobs", "jobs/b.toml"])
 @pytest.mark.parametrize(
     "text",

@@ -52,12 +52,6 @@ def test_programs_find_the_key_job_in_each_row(shell: Shell) -> None:
     assert json.loads(again) == [{"job": "default/noon", "action": "unchanged"}]
 
 
-def test_a_pause_that_has_no_effect_gets_a_note(shell: Shell) -> None:
-    shell.ok("apply", "-f", "-", stdin=SHARED + JOBS)
-    planned = shell.ok("plan", "-f", "-", stdin=f'{JOBS}pause = {{why = "new disks"}}')
-    assert "note: noon: pause: has no effect without paused = true" in planned
-
-
 def test_a_problem_of_a_resource_has_its_line(shell: Shell) -> None:
     result = shell("apply", "-f", "-", stdin=SHARED.replace("size = 2", "size = -2"))
     assert (result.exit_code, "standard input:8: pool db: size: must be 0" in result.stderr) == (2, True)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from peercron.alerts.cron_subject import cron_subject
 from peercron.core.model.task_kinds import CommandTask
 from tests.cli.conftest import Shell
@@ -44,9 +42,9 @@ def test_plan_and_revisions_show_the_changed_lines_and_a_rollback_restores_them(
     assert shell.json("job", "show", "a")["script"] == SCRIPT
 
 
-def test_a_first_line_in_shell_is_noted(shell: Shell) -> None:
-    note = "note: shell: /bin/sh runs this text, and ignores its #! line; write `script` instead of `shell`"
-    assert note in shell.ok("job", "add", "a", "--shell", "\n#!/bin/bash\ndate")
+def test_a_first_line_in_shell_is_refused(shell: Shell) -> None:
+    refused = shell("job", "add", "a", "--shell", "\n#!/bin/bash\ndate")
+    assert (refused.exit_code, "must not have a #! line" in refused.stderr) == (2, True)
     assert "#!" not in shell.ok("job", "add", "b", "--shell", "echo '#!'")
 
 
@@ -66,11 +64,3 @@ def test_a_script_keeps_the_name_of_its_file_also_in_an_export(shell: Shell, tmp
     shell.ok("job", "add", "c", "--script", "-", stdin=SCRIPT)
     assert [shell.json("job", "show", job).get("script_name") for job in "abc"] == ["dump db.py", "dump db.py", None]
     shell.ok("plan", "-f", "-", "--detailed-exitcode", stdin=shell.ok("job", "export"))
-
-
-@pytest.mark.parametrize(
-    ("script", "note"),
-    [('#!/bin/sh\n. "$(dirname "$0")/lib.sh"\n', "line 2 looks for files beside"), ("x = 1\n", "it has no #! line")],
-)
-def test_plan_notes_what_works_only_by_hand(shell: Shell, tmp_path: Path, script: str, note: str) -> None:
-    assert f"note: script: {note}" in shell.ok("plan", "-f", job_file(tmp_path, script))

@@ -83,7 +83,7 @@ def command_tasks() -> st.SearchStrategy[task_kinds.CommandTask]:
     memory = st.just(0) | st.integers(0, limits.MEMORY_BYTES_MAX)
     rest = (environments(), cwd, TEXTS, memory, st.sampled_from(task_kinds.Background))
     return st.builds(task_kinds.CommandTask, argv, st.just(""), *rest) | st.builds(
-        task_kinds.CommandTask, st.just(()), WORDS, *rest
+        task_kinds.CommandTask, st.just(()), WORDS.filter(lambda line: "#!" not in line), *rest
     )
 
 
@@ -215,7 +215,7 @@ def plain_definitions() -> st.SearchStrategy[jobs.Definition]:
             lambda table: tuple(table.items())
         ),
         processes_max=st.just(0) | st.integers(1, limits.PROCESSES_MAX_MAX),
-    ).map(_without_contradictions)
+    ).map(lambda row: _without_idle_keys(_without_contradictions(row)))
 
 
 def _without_contradictions(row: jobs.Definition) -> jobs.Definition:
@@ -238,6 +238,15 @@ def _without_contradictions(row: jobs.Definition) -> jobs.Definition:
     if isinstance(row.trigger, model_triggers.ManualTrigger):
         return row
     return replace(row, after=(), require=policies.Require.ALL_SUCCEEDED, queue="")
+
+
+def _without_idle_keys(row: jobs.Definition) -> jobs.Definition:
+    """Reset the fields that the reader refuses, because they would have no effect."""
+    misfire = row.misfire if isinstance(row.trigger, model_triggers.TIMED) else jobs.Misfire()
+    is_all = misfire.policy is policies.MisfirePolicy.ALL
+    row = replace(row, misfire=misfire if is_all else replace(misfire, max=jobs.Misfire().max))
+    row = row if row.failback is jobs.Failback.AUTO else replace(row, failback_after_ms=60_000)
+    return replace(row, flow=policies.SIDE_BY_SIDE) if len(row.after) == 1 else row
 
 
 def retries() -> st.SearchStrategy[policies.Retry]:

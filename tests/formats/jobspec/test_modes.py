@@ -12,7 +12,7 @@ from peercron.formats.jobspec.render import render_job
 
 PLAIN = {"name": "a", "every": "1s", "shell": "true"}
 KEYS_OF_MODES: dict[str, dict[str, Any]] = {
-    "standby": {"failback": "manual", "failback_after": "2m"},
+    "standby": {"failback": "manual"},
     "contend": {"losers": "skip"},
     "parallel": {"count": 2, "sync": True, "quorum": "majority"},
 }

@@ -1,4 +1,4 @@
-"""References in definitions: they are read, shown and noted, and no message quotes a secret."""
+"""References in definitions: they are read and shown, and no message quotes a secret."""
 
 import pytest
 
@@ -7,7 +7,6 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refused
 from peercron.core.commands.jobs import PutJob
 from peercron.errors import ConfigError
-from peercron.formats.jobspec.definition_notes import notes_on_secrets
 from peercron.formats.jobspec.parse import read_document
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_job
@@ -70,7 +69,7 @@ def test_the_env_file_of_defaults_goes_to_the_jobs_that_can_have_one():
         ({"http": {"url": {"file": "hunter2"}}}, "http.url.file"),
         ({"http": {"url": {"file": "/a", "env": "A"}}}, "http.url"),
         ({"http": {"url": "http://a/", "headers": {"A": {"value": "hunter2"}}}}, "http.headers.A"),
-        ({"http": {"url": "http://a/", "headers": {"A": 5}}}, "http.headers.A"),
+        ({"http": {"url": "http://a/", "headers": {"A": True}}}, "http.headers.A"),
         ({"http": {"url": "http://a/", "headers": {"A": {"env": "A", "prefix": "a\n"}}}}, "http.headers.A.prefix"),
         ({"http": {"url": "http://a/", "references": {"url": {"env": "A"}}}}, "http.references"),
         ({"shell": "true", "env": {"A": {"env": "A", "mask": "no"}}}, "env.A.mask"),
@@ -87,23 +86,6 @@ def test_an_invalid_reference_is_refused_at_its_key(job, key):
         definition(job)
     assert [problem.path for problem in error.value.problems] == [f"jobs[0].{key}"]
     assert "hunter2" not in str(error.value)
-
-
-@pytest.mark.parametrize(
-    ("job", "begins"),
-    [
-        ({"http": {"url": "http://a/", "headers": {"A": "Bearer ${TOKEN}"}}}, "http.headers.A: ${TOKEN} is sent as"),
-        ({"http": {"url": "http://a/?key=$API_KEY"}}, "http.url: $API_KEY is sent as"),
-        ({"http": {"url": "http://a/", "json": {"key": "${{ secrets.KEY }}"}}}, "http: ${{ secrets.KEY }} in the body"),
-        ({"http": {"url": "http://ann:hunter2@a/"}}, ""),
-        ({"shell": "true", "env": {"A": "${A}"}}, "env.A: ${A} is passed as"),
-        ({"http": {"url": "http://a/?$filter=x", "json": {"a": {"b": "5 US$"}}}}, ""),
-        ({"shell": "echo ${TOKEN}"}, ""),
-        ({"http": HTTP}, ""),
-    ],
-)
-def test_plan_notes_text_that_is_not_replaced(job, begins):
-    assert [note[: len(begins)] for note in notes_on_secrets(definition(job).task)] == [begins] * bool(begins)
 
 
 def test_the_summary_of_a_job_has_no_password():

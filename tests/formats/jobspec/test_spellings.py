@@ -53,7 +53,7 @@ def problem(document: object) -> str:
         ({"retry": {"max": 3, "base": 5}}, {"retry": {"max": 3, "base": "5s"}}),
         ({"retry": {"max": 3.0}}, {"retry": {"max": 3}}),
         ({"retry": {"max": "3", "jitter": "False"}}, {"retry": {"max": 3, "jitter": False}}),
-        ({"misfire": "Skip"}, {"misfire": {"policy": "skip"}}),
+        ({"every": "1h", "misfire": "Skip"}, {"every": "1h", "misfire": {"policy": "skip"}}),
         ({"overlap": "Queue-One"}, {"overlap": "queue_one"}),
         ({"nodes": "n1, n2"}, {"nodes": ["n1", "n2"]}),
         ({"after": "ingest"}, {"after": ["ingest"]}),

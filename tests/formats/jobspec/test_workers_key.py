@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 import peercron
-from peercron.core.model.policies import Mode
 from peercron.formats.jobspec.parse import read_job
 from peercron.formats.jobspec.render import render_job
 from peercron.jobs import class_keys
@@ -53,7 +52,6 @@ def test_the_nodes_of_a_test_cluster_stand_in_for_workers():
         ({"workers": ("web", "db")}, "workers: no worker has joined db;"),
         ({"workers": ("web",), "nodes": ("a",)}, "nodes: there is no worker a in web"),
         ({"workers": ("web",), "where": "dc == 'x'"}, "where: no worker of web matches"),
-        ({"workers": ("web",), "mode": Mode.PARALLEL}, "timeout: "),
         ({"nodes": ("p",)}, "nodes: p is a worker"),
     ],
 )

@@ -212,7 +212,8 @@ class _Converter:
             table["user"] = user
         if home.startswith("/"):
             table["cwd"] = home
-        table |= {key: text for key in ("mailto", "mailfrom") if (text := self.env.get(key.upper(), ""))}
+        if self.env.get("MAILTO"):
+            table |= {key: text for key in ("mailto", "mailfrom") if (text := self.env.get(key.upper(), ""))}
         if options.notify:
             table["notify"] = list(options.notify)
         if options.workers:

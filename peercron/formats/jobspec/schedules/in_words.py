@@ -28,7 +28,7 @@ from peercron.core.schedule.cron import (
     read_values,
 )
 from peercron.core.schedule.zones import zone_named
-from peercron.units import counted, format_instant
+from peercron.units import format_instant
 
 #: The text lists each time of day (08:00, 12:00 and 16:00) only if there are at most this many.
 TIMES_LISTED_MAX = 6
@@ -101,53 +101,6 @@ def _trigger_in_words(trigger: Trigger, uid: str) -> str:
             return f"once, at {instant.removesuffix('+00:00').removesuffix('.000')} UTC"
         case _:
             return ""
-
-
-def likely_mistake(trigger: Trigger) -> str:
-    """Return a warning if a valid trigger may fire at other times than the user expects, or else "".
-
-    >>> likely_mistake(CronTrigger("* 2 * * *"))
-    'the first field is the minute, so this runs every minute of that hour; to run once, write: 0 2 * * *'
-    """
-    expressions = trigger.expressions if isinstance(trigger, CronTrigger) else ()
-    return next(filter(None, (_likely_mistake(text.split()) for text in expressions)), "")
-
-
-def _likely_mistake(fields: Sequence[str]) -> str:
-    if len(fields) == 6 and fields[0] == "*" and set(fields[1:]) != {"*"}:
-        shorter = " ".join(fields[1:])
-        return (
-            "the first of six fields is for seconds, so this runs every second of each matching minute; "
-            f"if you want five fields, write: {shorter}"
-        )
-    if len(fields) == 5 and fields[0] == "*" and fields[1].isdecimal():
-        once = " ".join(["0", *fields[1:]])
-        return f"the first field is the minute, so this runs every minute of that hour; to run once, write: {once}"
-    for term in fields[-4].split(",") if len(fields) >= 5 else ():
-        if mistake := _twelve_hour_range(term):
-            return mistake
-    for place, text, unit, size in zip((-5, -4), fields[-5:-3], ("minute", "hour"), (60, 24), strict=False):
-        step = text.removeprefix("*/")
-        if text.startswith("*/") and step.isdecimal() and 0 < int(step) < size and size % int(step):
-            rest = size % int(step)
-            last = counted(rest, unit)
-            # An interval would lose what the other fields say.
-            is_interval = set(fields[:place]) <= {"0", "00"} and set(fields[place + 1 :]) == {"*"}
-            advice = f'write: every = "{step}{unit[0]}"' if is_interval else f"take a step that divides {size}"
-            return f"*/{step} starts again at {unit} 0, so one pause is only {last}; for equal pauses {advice}"
-    if len(fields) >= 5 and not any(field.startswith(("*", "?")) for field in (fields[-3], fields[-1])):
-        return "both day fields are set, so this runs on each day that matches either of them"
-    return ""
-
-
-def _twelve_hour_range(term: str) -> str:
-    """Return a warning for hours such as 9-5, which wrap around, but would not if their end were in the afternoon."""
-    hours, slash, step = term.partition("/")
-    first, last = map(HOUR.number, hours.partition("-")[::2])
-    if first is None or last is None or not 0 < last < first <= 12:
-        return ""
-    instead = f"{first}-{last + 12}{slash}{step}"
-    return f"{term} runs through the night; for the hours from {first} to {last + 12}, write {instead}"
 
 
 def cron_in_words(expression: str, pick: Pick | None = None) -> str:

@@ -44,7 +44,7 @@ from peercron.http_api.auth.rights import CALLER, rights_of
 from peercron.http_api.auth.route_access import is_of_team
 from peercron.http_api.endpoints import Reply, serves
 from peercron.http_api.interfaces import CLOCK, node_of
-from peercron.http_api.parsing.json_bodies import json_body
+from peercron.http_api.parsing.json_bodies import check_json_type
 from peercron.http_api.parsing.request_parameters import fresh_state, own_key, with_namespace
 from peercron.http_api.parsing.webhook_bodies import (
     EVENT_HEADERS,
@@ -193,7 +193,9 @@ async def _read_call(request: web.Request, secret: EnvEntry | None) -> HookCall:
         raise BadRequest("header.Content-Type", message, code="media_type", status=415)
     if is_form and not inner:
         return HookCall(body, FORM, await asyncio.to_thread(read_form, body))
-    fields = parse_json(inner) if inner else await json_body(request)
+    if not inner:
+        check_json_type(request)
+    fields = parse_json(inner or body, str.encode)  # see `written_values`
     if not isinstance(fields, dict):
         raise ConfigError([Problem("", "must be an object; its keys are the params of the run")])
     return HookCall(inner or body, "application/json" if inner else request.content_type, fields)

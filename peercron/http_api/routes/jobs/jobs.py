@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import islice
 from typing import Any, cast
@@ -17,7 +16,7 @@ from peercron.core.commands import Command
 from peercron.core.commands.jobs import DeleteJob, FailBack, MoveJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.deleted_jobs import DeletedJob
-from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import timezone_of
@@ -234,16 +233,7 @@ async def patch_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     elif isinstance(patch, dict) and isinstance(patch.get("params"), dict):
         patch = patch | {"params": as_patch(present.get("params", {}), patch["params"])}
     spec = _read_spec(request, _merge(present, patch))
-    if _leaves_default_per_node(spec.definition, patch):
-        spec = replace(spec, has_default_per_node=True)
     return await _put_job(request, spec, revision=job.revision if revision in (None, ANY_REVISION) else revision)
-
-
-def _leaves_default_per_node(patched: Definition, patch: dict[str, Any]) -> bool:
-    """Return whether a patch sets a key that needs more than the present `per_node` of 1, which may be the default."""
-    is_relevant = bool(patch.keys() & {"concurrency", "priority", "pool"})
-    is_default = bool(patched.queue) and patched.concurrency.per_node == 1
-    return is_relevant and is_default and "per_node" not in (patch.get("concurrency") or {})
 
 
 @serves(api.MOVE)

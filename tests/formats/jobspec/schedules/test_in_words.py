@@ -6,7 +6,7 @@ import pytest
 
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
 from peercron.core.schedule.cron import ExpressionError
-from peercron.formats.jobspec.schedules.in_words import cron_in_words, likely_mistake, trigger_in_words
+from peercron.formats.jobspec.schedules.in_words import cron_in_words, trigger_in_words
 
 
 @pytest.mark.parametrize(
@@ -82,67 +82,3 @@ def test_each_kind_of_trigger_is_described_in_words() -> None:
     assert trigger_in_words(AtTrigger(1_798_135_200_000)) == "once, at 2026-12-24 18:00:00 UTC"
     assert trigger_in_words(AtTrigger(1_798_135_200_320)) == "once, at 2026-12-24 18:00:00.320 UTC"
     assert trigger_in_words(ManualTrigger()) == ""
-
-
-@pytest.mark.parametrize(
-    ("expression", "instead"),
-    [("* */15 * * * *", "*/15 * * * *"), ("* 2 * * mon", "0 2 * * mon"), ("* 0 0 1 * *", "0 0 1 * *")],
-)
-def test_a_star_in_place_of_the_smallest_unit_is_a_likely_mistake(expression: str, instead: str) -> None:
-    assert likely_mistake(CronTrigger(expression)).endswith(f"write: {instead}")
-
-
-@pytest.mark.parametrize(
-    ("expression", "mistake"),
-    [
-        ("*/7 * * * *", "one pause is only 4 minutes"),
-        ("0 */5 * * *", "one pause is only 4 hours"),
-        ("0 */7 * * * *", 'write: every = "7m"'),
-        ("*/7 9-17 * * mon-fri", "take a step that divides 60"),
-        ("30 */5 * * *", "take a step that divides 24"),
-        ("*/59 * * * *", "one pause is only 1 minute;"),
-        ("0 5 1 * 1", "both day fields are set"),
-    ],
-)
-def test_uneven_steps_and_two_day_fields_are_likely_mistakes(expression: str, mistake: str) -> None:
-    assert mistake in likely_mistake(CronTrigger(expression))
-
-
-@pytest.mark.parametrize(
-    "expression",
-    [
-        "*/15 * * * *",
-        "0 */6 * * *",
-        "0 5 */2 * 1",
-        "* * * * *",
-        "* * * * * *",
-        "*/5 * * * * *",
-        "* 8-18 * * *",
-        "0 2 * * *",
-        "@daily",
-        "5 */15 * * * *",
-        "*/60 * * * *",
-        "0 */24 * * *",
-        "2 2 * * * *",
-    ],
-)
-def test_ordinary_expressions_are_no_mistake(expression: str) -> None:
-    assert likely_mistake(CronTrigger(expression)) == ""
-
-
-@pytest.mark.parametrize(
-    ("expression", "instead"),
-    [
-        ("0 9-5 * * mon-fri", "9-17"),
-        ("30 0 7,09-5/2 * * *", "9-17/2"),
-        ("0 12-1 * * *", "12-13"),
-        ("*/7 8-6 * * *", "8-18"),
-    ],
-)
-def test_hours_of_a_clock_with_twelve_are_a_likely_mistake(expression: str, instead: str) -> None:
-    assert likely_mistake(CronTrigger(expression)).endswith(f"write {instead}")
-
-
-@pytest.mark.parametrize("hours", ["22-6", "17-9", "13-5", "9-17", "9-9", "9-0", "12-0", "H(1-5)"])
-def test_a_range_for_the_night_is_no_likely_mistake(hours: str) -> None:
-    assert likely_mistake(CronTrigger(f"9-5 {hours} * * *")) == ""

@@ -108,8 +108,7 @@ async def test_a_file_changes_its_own_pause(site: Site) -> None:
     assert (await change(pause={"until": "2027-02-01T00:00:00"}))["errors"][0]["path"] == "jobs[0].pause.until"
     await change(paused=False)
     assert not job(site).paused, "a program that knows only `paused` can resume the job"
-    (idle,) = (await change(paused=None))["changes"]
-    assert (job(site).paused, idle["notes"]) == (False, ["pause: has no effect without paused = true"])
+    assert (await change(paused=None))["errors"][0]["path"] == "jobs[0].pause"
 
 
 async def plan_slots(site: Site) -> None:

@@ -224,7 +224,7 @@ async def test_a_job_must_be_an_object(site: Site, body: str) -> None:
 
 
 async def test_a_standby_job_shows_its_node_and_fails_back_on_request(site: Site) -> None:
-    body = HELLO | {"mode": "standby", "nodes": ["n1", "n2"], "failback": "manual", "failback_after": "5m"}
+    body = HELLO | {"mode": "standby", "nodes": ["n1", "n2"], "failback": "manual"}
     created = (await site.ask("PUT", "/v1/jobs/hello", body)).json
     assert body.items() <= created.items()
     assert created["incumbent"] is None

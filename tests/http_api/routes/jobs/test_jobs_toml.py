@@ -79,23 +79,14 @@ async def test_plan_returns_the_same_errors_as_apply(site: Site) -> None:
     assert actions((await site.ask("POST", "/v1/plan", body)).json) == {"default/b": "create"}
 
 
-async def test_plan_notes_that_flow_belongs_to_the_first_job(site: Site) -> None:
-    step = {"name": "b", "shell": "true", "after": ["a"]}
-    jobs = [A | {"name": "a"}, step, step | {"name": "c", "overlap": "queue_all", "flow": {"within": "1h"}}]
-    first, second, third = (await site.ask("POST", "/v1/plan", {"jobs": jobs})).json["changes"]
-    assert "notes" not in first | second
-    assert "applies only to the job that begins a flow" in third["notes"][0]
-
-
-async def test_plan_names_channels_and_addresses_that_get_nothing(site: Site) -> None:
+async def test_plan_names_channels_that_get_nothing(site: Site) -> None:
     jobs = [
-        A | {"name": "a", "notify": {"to": ["ops"]}, "mailto": "ops at example.org"},
+        A | {"name": "a", "notify": {"to": ["ops"]}},
         A | {"name": "b", "mailto": "root"},
     ]
     first, second = (await site.ask("POST", "/v1/plan", {"jobs": jobs})).json["changes"]
     assert [note.partition(";")[0] for note in first["notes"]] == [
         "notify: there is no channel ops",
-        "mailto: 'ops at example.org' is not an address like ops@example.org, so the output is not mailed",
     ]
     assert "notes" not in second
 

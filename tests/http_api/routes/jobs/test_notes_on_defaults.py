@@ -86,19 +86,3 @@ async def test_the_defaults_of_a_function_are_named_once_it_has_run_but_no_secre
 async def test_a_note_does_not_print_a_password_in_params(site: Site) -> None:
     (note,) = (await notes(site, "plan", EXPORT | {"params": {"password": "tiger"}}, WIPE))["wipe"]
     assert note.startswith("params: inherits password from export;")
-
-
-@pytest.mark.parametrize(
-    ("job", "mend"), [(TWO, "concurrency = {per_job = 2, per_node = 2}"), (URGENT, "concurrency = {per_node = 10}")]
-)
-async def test_each_way_to_save_a_job_names_the_concurrency_that_it_needs(site: Site, job: Any, mend: str) -> None:
-    name, found = job["name"], await notes(site, "plan", job, BULK, pools=[API])
-    assert [(key, f"write {mend}," in note) for key, (note,) in found.items()] == [(name, True)]
-    for action in ("apply", "plan"):
-        assert await notes(site, action, job, BULK, pools=[API]) == found
-    assert await notes(site, "plan?draft=1", job) == found
-    assert own_notes((await site.ask("PUT", f"/v1/jobs/{name}", job)).json) == found[name]
-    keys = {key: job[key] for key in ("concurrency", "priority") if key in job}
-    assert own_notes((await site.ask("PATCH", f"/v1/jobs/{name}", keys)).json) == found[name]
-    for patch in ({"timeout": "1h"}, {"concurrency": {"per_node": 1}}):
-        assert own_notes((await site.ask("PATCH", f"/v1/jobs/{name}", patch)).json) == []

@@ -1,4 +1,4 @@
-"""Slips in a job file get a note."""
+"""A key of a job below the header of another table is refused."""
 
 import re
 from pathlib import Path
@@ -9,10 +9,10 @@ JOB = '[[jobs]]\nname = "a"\nshell = "id"\n'
 
 
 @pytest.mark.parametrize("words", ["plan -f", "apply -f", "job check"])
-def test_a_key_of_the_job_below_its_params_gets_a_note(shell, tmp_path, words):
+def test_a_key_of_the_job_below_its_params_is_refused(shell, tmp_path, words):
     (path := tmp_path / "jobs.toml").write_text(f'{JOB}[jobs.params]\nday = "mon"\nuser = "nobody"\n')
     result = shell(*words.split(), str(path))
-    assert (result.exit_code, "jobs.toml:6: `user` stands below [jobs.params]" in result.stderr) == (0, True)
+    assert (result.exit_code, "jobs.toml:6: `user` stands below [jobs.params]" in result.stderr) == (2, True)
 
 
 def test_a_tag_that_no_host_has_gets_a_note(shell, tmp_path):
