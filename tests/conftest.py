@@ -77,7 +77,7 @@ def pytest_collection_finish() -> None:
 @pytest.fixture(autouse=True)
 def _isolate(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Keep the tests of one process apart. This is one fixture, because each costs every test time."""
-    # Nodes must not warn of the decorated functions of other tests.
+    # Nodes must not miss the decorated functions of other tests.
     monkeypatch.setattr(class_loader, "uncovered_jobs", list)
     root = logging.getLogger()
     level, handlers = root.level, root.handlers[:]

@@ -8,23 +8,19 @@ from __future__ import annotations
 import functools
 import inspect
 import json
-import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, timedelta
-from difflib import get_close_matches
 from inspect import Parameter
 from typing import Any, Final
 
 from peercron.core.names import ANY_KEYWORD, POSITIONAL
 from peercron.core.param_digests import REPORTED
-from peercron.jobs.bytecode import attributes_read
-from peercron.jobs.context import Facts, RunContext
+from peercron.jobs.context import Facts
 from peercron.jobs.signature_defaults import Defaults, defaults_of
 from peercron.system.serialization import lazy_values
 from peercron.system.serialization.json_conversion import from_json, to_json
-from peercron.system.serialization.lost_subclasses import has_more_fields, lost_subclasses
-from peercron.system.serialization.pydantic_models import is_model
+from peercron.system.serialization.lost_subclasses import lost_subclasses
 from peercron.system.serialization.type_hints import evaluated, signature_of
 
 #: Any function. Its arguments are checked when the job runs.
@@ -37,13 +33,9 @@ _NOT_IN_JSON: Final = (tuple, set, date, timedelta)
 _OPTIONS: Final = ("at", "priority", "group")
 #: A sole parameter with one of these names means the context, so a default of another job does not replace that.
 _NAMES_OF_CONTEXT: Final = ("run", "context")
-#: The context has these attributes, and no text, list or dict has one of them.
-_OF_CONTEXT: Final = {*Facts.__dataclass_fields__, *dir(RunContext), "facts", "log", "cancelled"} - {*dir(object)}
 _SCALARS: Final = (str, int, float, bool, type(None))
 _BY_POSITION: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _VARIADIC: Final = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
-
-log = logging.getLogger("peercron.jobs.functions")  # applications configure their log by this name
 
 
 class ArgumentError(TypeError):
@@ -76,7 +68,6 @@ class Parameters:
         self._signature = inspect.Signature(list(self._open.values()))
         self._untyped = None if self._all and self._all[0].name in params else _untyped_context(self._all)
         self._own_element = element
-        self._has_warned = False
         self._outer = _outer_kinds(function)
         self._defaults: Defaults | None = None
         #: The id of an annotation -> the annotation, which may be unhashable, and the type that it means.
@@ -98,8 +89,8 @@ class Parameters:
         return self.lacks(name, ()) or self._more is not None or len(self._open) < len(self._all) or wants_context
 
     def names(self) -> list[str]:
-        """Return the parameters that a param of their name fills. One that is used as the context is left out."""
-        context = self._untyped.name if self._untyped and self._reads_context(self._untyped.name) else ""
+        """Return the parameters that a param of their name fills. One that is named like the context is left out."""
+        context = self._untyped.name if self._untyped and self._untyped.name in _NAMES_OF_CONTEXT else ""
         return [name for name in self._open if self.lacks(name, ()) and name != context]
 
     def declared(self) -> list[str]:
@@ -121,8 +112,7 @@ class Parameters:
         args = [lazy_values.evaluated(each) for each in args]
         named = {name: lazy_values.evaluated(each) for name, each in named.items()}
         untyped = None if args or named or self._untyped is self._rest else self._untyped
-        if untyped is not None and (len(self._all) == 1 or untyped.name == "context"):
-            self._warn_of_context(untyped.name, log)
+        if untyped is not None and (untyped.name == "context" or (untyped.name == "run" and len(self._all) == 1)):
             return {}
         for name, value in named.items():
             if name not in self._open and (self._more is None or any(each.name == name for each in self._all)):
@@ -139,7 +129,7 @@ class Parameters:
         for parameter, name, value in self._pairs(args, named):
             self._check_class(parameter, name, value)
             if type(value) in _SCALARS and parameter.annotation is not parameter.empty:
-                self._check_scalar(parameter, name, value)
+                self._argument(parameter, name, value, is_call=True)
             elif isinstance(value, str) and type(parameter.default) is bool and parameter.annotation is parameter.empty:
                 advice = f"pass True or False, or annotate {name} with the types that it takes"
                 raise TypeError(f"{self._name}: {name}: its default is a bool, but the call has text; {advice}")
@@ -158,28 +148,17 @@ class Parameters:
             return False
         return True
 
-    def _check_scalar(self, parameter: Parameter, name: str, value: object) -> None:
-        """Raise ArgumentError if the value does not fit its annotation. Warn if text would arrive as a container."""
-        converted = self._argument(parameter, name, value, is_call=True)
-        if isinstance(value, str) and isinstance(converted, dict | list) and not self._has_warned:
-            self._has_warned = True
-            advice = "pass the value itself, or annotate the parameter with str"
-            log.warning("%s: the text for %s arrives as a %s: %s", self._name, name, type(converted).__name__, advice)
-
     def check_classes(self, params: Mapping[str, object]) -> None:
         """Raise TypeError if a record among the params of the job would arrive as its base class."""
         for parameter, name, value in self._pairs((), params):
             self._check_class(parameter, name, value)
 
     def _check_class(self, parameter: Parameter, name: str, value: object) -> None:
-        """Raise TypeError if a model, or a dataclass with fields of its own, would arrive as its base class."""
+        """Raise TypeError if a model or a dataclass would arrive as its base class."""
         if isinstance(value, _SCALARS) or parameter.annotation is parameter.empty:
             return
         for own, base in lost_subclasses(value, self._evaluated(parameter.annotation)):
-            message = f"{self._name}: {name}: {loss_in_words(own, base, 'pass')}"
-            if is_model(own) or has_more_fields(own, base):
-                raise TypeError(message)
-            log.warning("%s", message)
+            raise TypeError(f"{self._name}: {name}: {loss_in_words(own, base, 'pass')}")
 
     def _pairs(self, args: Sequence[object], named: Mapping[str, object]) -> list[tuple[Parameter, str, object]]:
         """Return each value that has a parameter, with this parameter and with its name for messages."""
@@ -191,12 +170,6 @@ class Parameters:
             if parameter := self._more if own is None or own.kind in _VARIADIC or name in taken else own:
                 pairs.append((parameter, name, value))
         return pairs
-
-    def _warn_of_context(self, name: str, logger: logging.Logger) -> None:
-        if not self._has_warned and name != "context":
-            self._has_warned = True
-            advice = "pass a value; if it is meant for the context, name it ctx"
-            logger.warning("%s: `%s` gets the context, because the call has no argument: %s", self._name, name, advice)
 
     # When it runs.
 
@@ -370,31 +343,17 @@ class Parameters:
             return False
         if not ctx.facts.is_call:  # the sender of a webhook or of an item may have a field of this name by chance
             is_named = given.keys() == {untyped.name} if ctx.facts.json_params is None else untyped.name in given
-            is_meant = ctx.payload is None and is_named and not self._means_context(ctx, untyped)
+            means_context = untyped.name in ctx.facts.inherited_params and untyped.name in _NAMES_OF_CONTEXT
+            is_meant = ctx.payload is None and is_named and not means_context
             return POSITIONAL not in given and not is_meant
-        if given or untyped is self._rest:
-            return False
-        self._warn_of_context(untyped.name, ctx.log)
-        return True
-
-    def _means_context(self, ctx: Any, untyped: Parameter) -> bool:
-        """Return whether the sole parameter of a step needs the context, although the run has a param of its name."""
-        is_inherited = untyped.name in ctx.facts.inherited_params
-        if is_inherited and untyped.name in _NAMES_OF_CONTEXT:
-            return True
-        is_step = is_inherited or self._own_element is not None
-        return is_step and self._reads_context(untyped.name)
-
-    def _reads_context(self, name: str) -> bool:
-        return not _OF_CONTEXT.isdisjoint(attributes_read(self._function, name))
+        return not given and untyped is not self._rest
 
     def _check_surplus(self, ctx: Any, args: Sequence[object], given: Mapping[str, object]) -> None:
         """Raise ArgumentError if an argument of a call has no parameter.
 
         So does a param from a person, if the function has parameters.
 
-        Other runs ignore unknown params, because a webhook or an item may have more fields than the function needs. If
-        one looks like a typo, a warning is logged.
+        Other runs ignore unknown params, because a webhook or an item may have more fields than the function needs.
         """
         if len(args) > len(self._positional) and self._rest is None:
             raise self._outdated(f"{len(args)} positional arguments")
@@ -404,8 +363,6 @@ class Parameters:
                 raise self._outdated(f"the argument {name}")
             if name in ctx.facts.unchecked_params and self.names():
                 raise ArgumentError(f"{self._name} has no param {name}, only {', '.join(self.names())}")
-            for meant in get_close_matches(name, names - given.keys(), n=1):
-                ctx.log.warning("%s has no param %s, so it is ignored; did you mean %s?", self._name, name, meant)
 
     def _outdated(self, what: str) -> ArgumentError:
         advice = "keep a removed or renamed parameter while such calls wait, and give a new one a default"

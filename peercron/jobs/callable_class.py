@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -15,7 +14,7 @@ from peercron.jobs.interfaces import Options, Put, has_one_run
 from peercron.jobs.job_class import Job
 from peercron.jobs.missing_await import blocks_without_loop
 from peercron.jobs.name_clashes import queue_key
-from peercron.system.serialization.json_conversion import from_json, to_json, translated
+from peercron.system.serialization.json_conversion import DroppedValue, from_json, to_json, translated
 from peercron.system.serialization.lost_subclasses import lost_subclasses
 from peercron.units import Duration
 
@@ -25,8 +24,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 #: How Celery and Django put a call.
 _FOREIGN_METHODS: Final = ("delay", "apply_async", "delay_on_commit", "apply_async_on_commit", "aenqueue")
-
-log = logging.getLogger("peercron.jobs.functions")  # applications configure their log by this name
 
 
 class CallableClass(type):
@@ -148,13 +145,14 @@ class CallableClass(type):
         except TypeError:
             return value
 
-    def _check_result(cls, value: object) -> None:
-        """Warn if a caller would get a base class of the result. The work is done, so the run must not fail."""
+    def _for_caller(cls, value: object) -> object:
+        """Return the result of a call, or why its caller cannot get it. The work is done, so the run must not fail."""
         if isinstance(value, str | int | float | None) or (kind := cls._parameters.result_type()) is object:
-            return
+            return value
         with suppress(Exception):  # the trial runs the validators of the application
             for own, base in lost_subclasses(value, kind):
-                log.warning("%s: its result: %s", cls.__name__, loss_in_words(own, base, "return"))
+                return DroppedValue(loss_in_words(own, base, "return"))
+        return value
 
 
 class CallerWithOptions:

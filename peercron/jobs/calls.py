@@ -107,7 +107,7 @@ class Call(int, Generic[R]):
 
         Raises:
             CallFailed: the job has failed, and no retry is left; or the call was cancelled.
-            ResultDropped: the job has succeeded, but its value is not JSON or is too long.
+            ResultDropped: the job has succeeded, but its value is not JSON, is too long, or would lose its class.
             ResultExpired: the result is no longer kept.
             TimeoutError: the call has no outcome after `timeout`. It goes on.
             Unreachable, NoLeader: the cluster has not answered for a minute, or until the timeout.

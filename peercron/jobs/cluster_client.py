@@ -20,7 +20,6 @@ from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, 
 from peercron.formats.api import routes
 from peercron.jobs.context import Facts, RunContext, payload_value
 from peercron.jobs.signature_defaults import TakesDefaults
-from peercron.jobs.step_results import results_for_run
 
 if TYPE_CHECKING:
     from peercron.client import Client, SyncClient
@@ -184,7 +183,7 @@ def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: Clu
         item_id=int(environ.get("PEERCRON_ITEM_ID", "0")),
         payload=_payload(work),
         event=environ.get("PEERCRON_EVENT", ""),
-        results=results_for_run(work.get("results", {})),
+        results=work.get("results", {}),
         json_params=tuple(json.loads(environ[JSON_PARAMS])) if JSON_PARAMS in environ else None,
         is_call="PEERCRON_CALLEE" in environ,
         headers=json.loads(environ.get("PEERCRON_CALL_HEADERS", "{}")),

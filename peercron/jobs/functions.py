@@ -24,7 +24,7 @@ _METHODS: Final = tuple(name for name in vars(CallableClass) if not name.startsw
 
 
 def cron(expression: str, **keys: Unpack[JobKeys]) -> Decorator:
-    """Turn a function into a job that runs when a cron expression matches. `keys` are further keys of jobs.toml.
+    """Turn a function into a job that runs when a cron expression matches. `keys` are `tz`, and keys of jobs.toml.
 
     @cron("0 2 * * *", tz="Europe/Berlin")
     async def nightly_report(day: str = "today"): ...

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import json
-import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -22,8 +21,6 @@ RunHook = TypeVar("RunHook", bound="Callable[[RunContext], Around] | Callable[[P
 #: The hooks of this process, the outermost first.
 ENQUEUE_HOOKS: Final[list[Callable[..., Any]]] = []
 RUN_HOOKS: Final[list[Callable[..., Any]]] = []
-
-log = logging.getLogger(__name__)
 
 
 def around_enqueue(hook: EnqueueHook) -> EnqueueHook:
@@ -54,7 +51,7 @@ def enqueue_hooks(job: str) -> Iterator[dict[str, str]]:
     """Enter the hooks around `enqueue`, and give the headers of the call. `job`: "namespace/name"."""
     headers: dict[str, str] = {}
     with _entered(ENQUEUE_HOOKS, str(job), headers):  # a hook gets no subclass of str
-        yield _within_limit(job, headers)
+        yield _checked(job, headers)
 
 
 def run_hooks(context: RunContext | PlainRunContext) -> AbstractContextManager[None]:
@@ -96,16 +93,15 @@ def headers_json(headers: Mapping[str, str]) -> str:
     return json.dumps(dict(headers), separators=(",", ":")) if headers else ""
 
 
-def _within_limit(job: str, headers: Mapping[Any, Any]) -> dict[str, str]:
-    """Return the headers without those that do not fit. A request can bring any baggage, and its call must not fail."""
-    kept: dict[str, str] = {}
+def _checked(job: str, headers: Mapping[Any, Any]) -> dict[str, str]:
+    """Return a copy of the headers. Raises TypeError or ValueError if a call cannot store them."""
     for name, value in headers.items():
         if not (isinstance(name, str) and isinstance(value, str)):
             raise TypeError(f"{job}: the header {name!r} of the call must be text; convert it with `str` in the hook")
-    for name, value in sorted(headers.items(), key=lambda pair: len(pair[0]) + len(pair[1])):
-        if len(headers_json(kept | {name: value})) <= CALL_HEADERS_BYTES_MAX:
-            kept[name] = value
-        else:
-            why = f"all headers of a call together have at most {CALL_HEADERS_BYTES_MAX} bytes"
-            log.warning("%s: the header %.40r is left out: %s", job, name, why)
-    return kept
+    if len(headers_json(headers)) > CALL_HEADERS_BYTES_MAX:
+        # Any request can bring long baggage, and its call must not fail. The standard of the W3C allows to drop it.
+        headers = {name: value for name, value in headers.items() if name != "baggage"}
+    if (size := len(headers_json(headers))) > CALL_HEADERS_BYTES_MAX:
+        advice = f"leave out or shorten {max(headers, key=lambda name: len(headers[name]))!r:.40} in the hook"
+        raise ValueError(f"{job}: {size} bytes of headers; at most {CALL_HEADERS_BYTES_MAX}: {advice}")
+    return dict(headers)

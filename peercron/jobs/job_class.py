@@ -131,9 +131,8 @@ async def perform(kind: type[Job], context: RunContext, to_thread: Callable[...,
     else:
         await report_defaults(context, parameters.defaults, parameters.positional_names(context.facts.item))
     returned = await _run_to_end(job, context, to_thread)
-    if check_result := getattr(kind, "_check_result", None):
-        check_result(returned)
-    return returned
+    for_caller = getattr(kind, "_for_caller", None)
+    return for_caller(returned) if for_caller and context.facts.is_call else returned
 
 
 def _parameters_of(kind: type[Job]) -> Any:

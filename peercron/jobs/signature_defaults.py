@@ -59,7 +59,7 @@ class TakesDefaults(ABC):
 async def report_defaults(
     context: RunContext, read: Callable[[], Defaults], positional: tuple[str, ...] | None = None
 ) -> None:
-    """Report the defaults if the cluster asks for them and has others. If that fails, the function still runs.
+    """Report the defaults if the cluster asks for them and has others. Raises only if later steps need them.
 
     `positional` is as in `core.model.flows.CallArguments`.
     """
@@ -74,20 +74,13 @@ async def report_defaults(
         if has_steps and name not in context.params:
             advice = "to pass it on, give it in params="
             context.log.info("later steps do not get the default of %s: %s; %s", name, why, advice)
-    secrets = [name for name in found.params if name not in params and name not in context.params]
-    if secrets and digest_of(tuple(found.params.items()), found.other_names) == reach.variables[KNOWN_DEFAULTS]:
-        context.log.warning(
-            "release 0.6.0 has stored the default of %s for later steps, which no longer get it; "
-            "if it is a secret, change it; if a step needs it, give it in params=",
-            ", ".join(secrets),
-        )
     positional = positional if ASKS_POSITIONAL in reach.variables else None
     if positional is not None or digest_of(tuple(params.items()), other_names) != reach.variables[KNOWN_DEFAULTS]:
         try:
             await reach.report_defaults(params, other_names, positional)
-        except (PeercronError, OSError) as error:
-            if has_steps:
-                context.log.warning("later steps may not get the function's present defaults: %s", error)
+        except (PeercronError, OSError):
+            if has_steps:  # they would run with the defaults of earlier code
+                raise
 
 
 async def _report_names(reach: TakesDefaults, found: Defaults) -> None:

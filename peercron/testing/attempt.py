@@ -35,7 +35,6 @@ from peercron.jobs.interrupts import is_from_signal
 from peercron.jobs.job_class import describe_error
 from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.signature_defaults import TakesDefaults
-from peercron.jobs.step_results import results_for_run
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system.serialization.exception_json import class_path, exception_json
 from peercron.testing.client import BlockingProxy, ClusterAccess, LocalClient
@@ -66,7 +65,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         shard_index=run.shard if is_shard else 0,
         shard_count=run.shards if is_shard else 1,
         last_checkpoint=json.loads(of_slot.checkpoint) if of_slot.checkpoint else None,
-        results=results_for_run(found),
+        results=found,
         json_params=json_params,
         **item_facts(state, run),
         **_payload_facts(state, run),

@@ -312,3 +312,11 @@ def test_options_declare_a_pool_whose_rate_holds_for_all_queues(project, tasks):
         assert len(tasks.seen) == 2
         cluster.advance("2s")
         assert len(tasks.seen) == 3
+
+
+def test_a_retry_in_the_options_holds_for_an_exception(project, tasks):
+    backend = project.jobs.Backend("default", TASKS["default"] | {"OPTIONS": {"retry": {"max": 2}}})
+    with LocalCluster(*[project.jobs.job_class(backend, name) for name in backend.job_names()]) as cluster:
+        result = tasks.fail.enqueue("raise")
+        cluster.advance("1h")
+        assert (len(tasks.seen), finished(cluster, result).status) == (3, "FAILED")

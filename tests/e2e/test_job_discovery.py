@@ -12,20 +12,13 @@ from tests.e2e.applications import App, free_addresses, until
 from tests.e2e.worker_processes import fleet_in
 
 BILLING = """
-import functools, os, peercron, extras
+import os, peercron, extras
 
 def done(name):
     with open(os.path.join(os.path.dirname(__file__), "done"), "a") as file:
         file.write(f"{name}\\n")
 
-def logged(function):
-    return functools.wraps(function)(lambda *args: function(*args))
-
-@logged
 @peercron.every("3s")
-def below(): done("below")
-
-@peercron.every("3s", max_retries=3)
 def _private(): done("private")
 
 for shop in "ab":
@@ -49,10 +42,13 @@ import peercron, sys, time
 node = peercron.start_in_thread(jobs=["shop"], in_process=sys.argv[1] != "own process")
 node.ready(90)
 from shop.billing import create_app
-create_app("late")
+try:
+    create_app("late")
+except peercron.errors.ConfigError as error:
+    print(error, file=sys.stderr)
 time.sleep(300)
 """
-LOGGED = ["bad_hour: schedule", "nobody", "max_retries has no effect", "extras:forgotten does not run", "above it"]
+LOGGED = ["bad_hour: schedule", "nobody"]
 
 
 @pytest.mark.parametrize(
@@ -64,7 +60,7 @@ def test_each_function_of_a_package_runs_or_is_in_the_log(tmp_path: Path, where:
     for name, text in files.items():
         (package / f"{name}.py").write_text(text, encoding="utf-8")
     (done := package / "done").touch()
-    runs, logged = {"below", "private", "a", "b", "imported"}, list(LOGGED)
+    runs, logged = {"private", "a", "b", "imported"}, list(LOGGED)
     with ExitStack() as stack:
         (peer, http), folder = free_addresses(2), package.parent
         environ, command = {"PEERCRON_PEERS": peer}, ["-c", PROGRAM, where]
@@ -73,10 +69,12 @@ def test_each_function_of_a_package_runs_or_is_in_the_log(tmp_path: Path, where:
             voter, body = fleet.cluster.nodes[0], {"name": "a", "scopes": ["worker"], "group": "a"}
             environ = {"PEERCRON_ROLE": "worker", "PEERCRON_ADDR": f"http://{voter.host}:{voter.http_port}"}
             environ["PEERCRON_TOKEN"] = fleet.request("POST", "/v1/tokens", body | {"namespace": "default"})["token"]
+        else:
+            logged.append("extras:forgotten does not run")
         if where == "plain node":
             command = ["-m", "peercron", "--http", http, "--import", "shop", "--data-dir", "node"]
         elif where == "own process":
-            logged.append("made does not run: a process of its own cannot find it")
+            logged.append("made: a process of its own cannot find it")
         else:
             runs.add("late")
         app = stack.enter_context(App(folder / "peercron-data", HOME=str(folder), **environ))

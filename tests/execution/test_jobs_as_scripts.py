@@ -472,7 +472,7 @@ async def test_basic_config_works_and_stays_with_its_job(node):
 
 @pytest.mark.parametrize("options", ["filename=f'{FOLDER}/absent/log'", "level='info'"])
 @pytest.mark.parametrize("is_at_import", [True, False])
-async def test_a_basic_config_that_fails_leaves_the_log_in_the_output_and_says_so(node, options, is_at_import):
+async def test_a_basic_config_that_fails_fails_the_run_as_it_ends_a_script(node, options, is_at_import):
     configures = f"logging.basicConfig({options})"
     node.define(f"""
         {configures * is_at_import}
@@ -483,8 +483,7 @@ async def test_a_basic_config_that_fails_leaves_the_log_in_the_output_and_says_s
             logging.info("done")
     """)
     result = await node.call()
-    assert (result.outcome, result.output_tail[-17:]) == ("succeeded", " INFO root: done\n")
-    assert (result.reason, "logging.basicConfig has failed" in result.output_tail) == ("", True)
+    assert (result.outcome, "logging.basicConfig(" in result.output_tail) == ("failed", True)
 
 
 async def test_only_a_run_empties_the_log_file_of_its_module(reused):

@@ -342,10 +342,10 @@ async def test_it_declares_only_pools_of_its_namespace_and_changes_none_of_an_op
 
     assert "shop.api" in (await define(site, application, pool("api", 1))).text
     for size in (1, 2):
-        assert (await define(site, application, pool("shop.api", size))).json["warnings"] == []
+        assert (await define(site, application, pool("shop.api", size))).json["skipped"] == []
     assert (
         "one Pool" in (await define(site, application, pool("shop.api", 3), pool("shop.api", 4) | {"name": "b"})).text
     )
     await site.node.do(SetPool("shop.db", 1))
-    assert "keeps size 1" in (await define(site, application, pool("shop.db", 9))).json["warnings"][0]
+    assert "has size 1" in (await define(site, application, pool("shop.db", 9))).text
     assert (site.node.state.pools, list(site.node.state.pool_rates)) == ({"shop.api": 2, "shop.db": 1}, ["shop.api"])

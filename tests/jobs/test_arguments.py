@@ -86,7 +86,7 @@ def test_a_sole_parameter_without_an_annotation_takes_an_argument():
         assert job.enqueue_sync(7).result_sync() == "{'user_id': 7}"
 
 
-def test_a_sole_parameter_without_a_value_gets_the_context(caplog):
+def test_a_sole_parameter_without_a_value_gets_the_context():
     seen = []
 
     @peercron.job(webhook=True)
@@ -104,7 +104,11 @@ def test_a_sole_parameter_without_a_value_gets_the_context(caplog):
         cluster.run("hook", event="x")
         assert seen == [{"event": "push"}, "x"]
         assert [called.enqueue_sync().result_sync() for _ in range(2)] == [1, 1]
-    assert caplog.text.count("called: `run` gets the context") == 1
+
+
+def test_a_call_without_its_sole_argument_is_refused():
+    with LocalCluster(job := job_of("user_id")), pytest.raises(TypeError, match="user_id"):
+        job.enqueue_sync()
 
 
 def test_a_slot_gives_its_context_to_a_wrapper_without_a_signature():
@@ -188,10 +192,9 @@ def test_a_wrapper_without_keywords_gets_the_arguments_by_position():
         assert job.enqueue_sync(1).result_sync() == 3
 
 
-def test_text_that_arrives_as_a_dict_gets_a_warning(caplog):
+def test_json_text_arrives_as_the_annotated_dict():
     with LocalCluster(job := job_of("a: dict")):
         assert job.enqueue_sync('{"b": 1}').result_sync() == repr({"a": {"b": 1}})
-    assert "the text for a arrives as a dict" in caplog.text
 
 
 @pytest.mark.parametrize(("signature", "text"), [("x=0", "5"), ("x=[]", "[1]")])

@@ -75,12 +75,12 @@ class Load(peercron.Job):
         await ctx.state.put("loaded", dict(ctx.results))
 
 
-@pytest.mark.parametrize(("value", "passed"), [({"rows": 5}, {"extract": {"rows": 5}}), ([5], {})])
-def test_a_call_that_begins_a_flow_passes_on_only_a_dict(value, passed):
+@pytest.mark.parametrize("value", [{"rows": 5}, [5]])
+def test_a_call_that_begins_a_flow_passes_on_its_result(value):
     with LocalCluster(extract, Load) as cluster:
         assert extract.enqueue_sync(value).result_sync() == value
         cluster.advance("1s")
-        assert cluster.value("loaded") == passed
+        assert cluster.value("loaded") == {"extract": value}
 
 
 def test_a_call_is_the_id_of_its_item_and_has_the_result():

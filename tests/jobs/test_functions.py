@@ -52,13 +52,6 @@ async def test_params_become_arguments_of_the_annotated_types() -> None:
     assert await result_of(greet, params={"name": "you"}) == {"text": "hello you"}
 
 
-async def test_a_mistyped_param_is_logged(caplog: pytest.LogCaptureFixture) -> None:
-    await result_of(greet, params={"nmae": "you", "repository": "x"})
-    assert [each.getMessage() for each in caplog.records] == [
-        "greet has no param nmae, so it is ignored; did you mean name?"
-    ]
-
-
 async def test_a_missing_or_wrong_param_is_named() -> None:
     with pytest.raises(TypeError, match="report needs the param day"):
         await result_of(report)

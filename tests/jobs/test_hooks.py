@@ -86,14 +86,17 @@ def test_a_hook_can_turn_a_failure_into_a_retry():
     assert echo.enqueue_sync(fails=True).result_sync() == [{}, None]
 
 
-def test_headers_beyond_the_limit_are_left_out_with_a_warning(caplog):
+def test_headers_beyond_the_limit_are_refused_except_the_baggage_of_a_request():
     @peercron.around_enqueue
     def send(job, headers):
-        headers.update(baggage="x" * CALL_HEADERS_BYTES_MAX, traceparent="00-1")
+        headers.update({long: "x" * CALL_HEADERS_BYTES_MAX}, traceparent="00-1")
         yield
 
+    long = "baggage"
     assert echo.enqueue_sync().result_sync()[0] == {"traceparent": "00-1"}
-    assert "the header 'baggage' is left out" in caplog.text
+    long = "tenant"
+    with pytest.raises(ValueError, match="leave out or shorten 'tenant'"):
+        echo.enqueue_sync()
 
 
 def test_a_broken_hook_stores_no_call(cluster):

@@ -78,14 +78,13 @@ def test_a_secret_stays_out_of_the_cluster_and_the_run_says_so(caplog):
     assert "do not get the default of key" in caplog.text
 
 
-def test_the_function_runs_although_its_report_fails(monkeypatch, caplog):
+def test_the_run_fails_if_later_steps_cannot_get_its_defaults(monkeypatch):
     async def fail(*_):
         raise NoLeader("no leader")
 
     monkeypatch.setattr(LocalAttempt, "report_defaults", fail)
     with LocalCluster(export, load) as cluster:
-        assert cluster.flow("export").steps["export"].state == "succeeded"
-    assert "no leader" in caplog.text
+        assert cluster.flow("export").steps["export"].reason.endswith("no leader")
 
 
 def export_with_login(db="production", day=date(2026, 1, 2), password="tiger"):
@@ -96,10 +95,9 @@ def test_plain_defaults_are_passed_on_beside_a_password(caplog):
     with caplog.at_level(logging.INFO), LocalCluster(job(name="export")(export_with_login), load) as cluster:
         assert cluster.flow("export").steps["load"].result == {"db": "production", "day": "2026-01-02"}
     assert "do not get the default of password" in caplog.text
-    assert "0.6.0" not in caplog.text
 
 
-def test_the_first_run_replaces_a_password_that_0_6_has_stored_and_warns_once(monkeypatch, caplog):
+def test_the_first_run_replaces_a_password_that_0_6_has_stored(monkeypatch):
     with LocalCluster(job(name="export")(export_with_login), load) as cluster:
         with monkeypatch.context() as patch:
             patch.setattr("peercron.jobs.signature_defaults.is_secret_default", lambda *_: False)
@@ -108,7 +106,6 @@ def test_the_first_run_replaces_a_password_that_0_6_has_stored_and_warns_once(mo
         cluster.flow("export")
         cluster.flow("export")
         assert "tiger" not in repr(cluster.state.jobs)
-    assert caplog.text.count("0.6.0 has stored the default of password") == 1
 
 
 def test_a_password_that_is_given_for_the_first_function_is_no_typo_for_a_step():

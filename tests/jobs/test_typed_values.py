@@ -17,6 +17,7 @@ from pydantic import BaseModel, ConfigDict, Field, RootModel, SecretStr, compute
 
 import peercron
 from peercron.client.request_encoding import as_json
+from peercron.errors import ResultDropped
 from peercron.system.serialization.json_conversion import from_json, to_json, to_param
 from peercron.testing import LocalCluster
 
@@ -271,7 +272,9 @@ async def answer_later(ctx) -> Mail:
 
 
 @pytest.mark.parametrize("function", [answer, answer_later])
-def test_a_result_that_arrives_as_its_base_class_succeeds_with_a_warning(function, caplog):
+def test_the_caller_hears_of_a_result_that_would_arrive_as_its_base_class(function):
     with LocalCluster(function):
-        assert function.enqueue_sync().result_sync() in (Mail(to="a"), [Mail(to="a")])
-    assert f"{function.__name__}: its result: Reply would arrive as its base class Mail" in caplog.text
+        call = function.enqueue_sync()
+        with pytest.raises(ResultDropped, match="Reply would arrive as its base class Mail"):
+            call.result_sync()
+        assert call.status_sync() == "succeeded"

@@ -128,22 +128,10 @@ def test_no_step_runs_without_a_result_that_cannot_reach_it(returned, parts):
     assert (step.state, step.reason) == ("skipped", "ship failed (require = all_succeeded)")
 
 
-@pytest.mark.parametrize("returned", [lambda: 5, lambda: [1]])
-def test_a_step_that_goes_through_all_results_gets_only_dicts_as_before(returned):
-    step = last_step(lambda ctx: {"got": [each.get("xs") for each in ctx.results.values()]}, returned)
-    assert (step.state, step.result) == ("succeeded", {"got": [[]]})
-
-
-def test_a_value_that_is_left_out_of_all_results_is_named(caplog):
-    last_step(lambda ctx: list(ctx.results.values()), lambda: 5)
-    assert 'read it as ctx.results["ship"]' in caplog.text
-
-
-@pytest.mark.parametrize("returned", [lambda: True, lambda: [1]])
-def test_a_step_whose_default_is_a_dict_gets_only_dicts_as_before(returned, caplog):
-    step = last_step(lambda ctx: {"got": ctx.results.get("ship", {}).get("rows", 0)}, returned)
-    assert (step.state, step.result) == ("succeeded", {"got": 0})
-    assert "ship has returned no dict" in caplog.text
+@pytest.mark.parametrize("value", [5, [1]])
+def test_a_loop_and_a_get_find_a_result_that_is_no_dict(value):
+    step = last_step(lambda ctx: {"got": [dict(ctx.results)["ship"], ctx.results.get("ship", {})]}, lambda: value)
+    assert step.result == {"got": [value, value]}
 
 
 def test_a_step_that_returns_none_leaves_no_result():

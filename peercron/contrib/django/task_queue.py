@@ -30,10 +30,9 @@ class QueuesOfTasks(Protocol):
 
 
 class TaskQueue(Job):
-    """Runs the tasks of one queue. An exception is final. A task whose process is lost runs again."""
+    """Runs the tasks of one queue. Without `retry`, an exception is final. A task whose process is lost runs again."""
 
     abstract = True
-    exit_codes: ClassVar = {"no_retry": [1]}
     queue: ClassVar[str]
     #: Name of the backend in TASKS.
     _alias: ClassVar[str]
@@ -90,4 +89,5 @@ def _reaches_root_handlers(logger: logging.Logger) -> bool:
 def job_class(backend: QueuesOfTasks, name: str) -> type[Job]:
     """Return a new class for the job with this name. A node finds it in the module `jobs`."""
     own = {"__module__": f"{__package__}.jobs", "name": name, "queue": name, "_alias": backend.alias}
-    return type(name.replace("-", "__").replace(".", "_"), (TaskQueue,), {**backend.options, **own})
+    final = {} if backend.options.get("retry") else {"exit_codes": {"no_retry": [1]}}
+    return type(name.replace("-", "__").replace(".", "_"), (TaskQueue,), final | backend.options | own)

@@ -15,8 +15,6 @@ from peercron.execution.interfaces import ImportedModule
 #: The default of `concurrency.per_node` with `for_each`. It counts for each process of the application. So 32
 #: processes, each with a request, stay within the 100 connections that PostgreSQL allows by default.
 PARTS_PER_PROCESS: Final = 2
-#: More `shards` than this get a warning, unless the job limits them.
-QUIET_SHARDS_MAX: Final = 32
 #: With one of these keys, the job's author has chosen how many parts run at a time.
 _LIMITS: Final = ("concurrency", "pool")
 
@@ -27,25 +25,11 @@ def default_per_node(table: Mapping[str, Any]) -> int:
     Other parts keep starting together, because they may wait for each other or never end: those with `sync` or one for
     each process, and the fixed number of `shards`.
     """
-    return PARTS_PER_PROCESS if "for_each" in table and _is_unlimited(table) else 0
+    return PARTS_PER_PROCESS if "for_each" in table and not any(key in table for key in _LIMITS) else 0
 
 
 def with_part_limits(module: ImportedModule) -> ImportedModule:
-    """Return an application's module with "limits_parts" if a job needs that, and with warnings of many shards."""
-    if module.document is None:
+    """Return an application's module with "limits_parts" if a job needs that."""
+    if module.document is None or not any(map(default_per_node, module.document["jobs"])):
         return module
-    sharded = [table for table in module.document["jobs"] if isinstance(table.get("shards"), int)]
-    flooding = [table for table in sharded if _is_unlimited(table) and table["shards"] > QUIET_SHARDS_MAX]
-    warnings = [*module.document.get("warnings", ()), *map(_flood_warning, flooding)]
-    more = {"limits_parts": any(map(default_per_node, module.document["jobs"])), "warnings": warnings}
-    return replace(module, document=module.document | {key: value for key, value in more.items() if value})
-
-
-def _is_unlimited(table: Mapping[str, Any]) -> bool:
-    return not any(key in table for key in _LIMITS)
-
-
-def _flood_warning(table: Mapping[str, Any]) -> str:
-    why = f"its {table['shards']:,} shards start at once, and may use up the connections of the application's database"
-    limited, together = f'{{"per_node": {PARTS_PER_PROCESS}}}', '{"per_node": 0}'
-    return f"{table['class']}: {why}; write concurrency={limited}, or {together} if they must start together"
+    return replace(module, document=module.document | {"limits_parts": True})

@@ -15,12 +15,9 @@ from contextlib import suppress
 from typing import Any, Final, cast
 
 from peercron.first_use import dataclass
-from peercron.jobs.job_class import describe_error
 
 FORMAT: Final = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 _BASIC_CONFIG: Final = inspect.unwrap(logging.basicConfig)
-
-log = logging.getLogger("peercron.job")
 
 
 @dataclass(eq=False)
@@ -40,8 +37,6 @@ class JobLogging:
     """Sets up the log of this process."""
 
     def __init__(self) -> None:
-        #: Module -> the line for the output about the call that has failed in its import.
-        self._errors: dict[str, str] = {}
         _BASIC_CONFIG(level=logging.INFO, format=FORMAT)
         self._active = self._default = _Config(list(logging.root.handlers), logging.INFO)
         #: Module or "module:Class" -> what it has configured.
@@ -64,8 +59,6 @@ class JobLogging:
         of_module = self._configs.get(module)
         self._owner, self._is_configured = owner, of_module is not None
         self._activate(self._configs.get(owner) or of_module or self._shared or self._default)
-        if job and module in self._errors:
-            log.warning("%s", self._errors[module])
         if job and self._active.empties_file:
             self._active.empties_file = False
             with suppress(OSError):  # it is no regular file
@@ -81,17 +74,10 @@ class JobLogging:
         self._activate(_Config([], self._default.level if earlier is not self._default else root.level))
         try:
             _BASIC_CONFIG(**options | ({"filemode": "a"} if empties_file else {}))
-        except BaseException as error:
+        except BaseException:
             self._active.handlers = list(root.handlers)  # it adds them before it checks the level
             self._activate(earlier)
-            if is_forced or not isinstance(error, Exception):
-                raise
-            line = f"logging.basicConfig has failed, so the log is in the output; correct it: {describe_error(error)}"
-            if is_run:
-                log.warning("%s", line)
-            else:
-                self._errors[self._owner] = line
-            return
+            raise
         self._active, self._is_configured = _Config(list(root.handlers), root.level, is_forced, empties_file), True
         if replaced := self._configs.get(self._owner):
             for handler in set(replaced.handlers) - set(root.handlers):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from peercron.core.dropped_results import NO_DICT
 from peercron.core.names import ANY_RESULT
 from peercron.execution.flow_result_files import TOO_DEEP, encode_result
-from peercron.system.serialization.json_conversion import to_json
+from peercron.system.serialization.json_conversion import DroppedValue, to_json
 
 if TYPE_CHECKING:
     from peercron.core.model.task_kinds import ClassTask
@@ -61,6 +61,8 @@ def value_json(returned: object) -> tuple[str, str]:
     >>> value_json({1, 2}), value_json(float("nan"))[0]
     (('[1,2]', ''), '')
     """
+    if isinstance(returned, DroppedValue):
+        return "", returned.why
     try:
         return encode_result(to_json(returned)), ""
     except RecursionError:

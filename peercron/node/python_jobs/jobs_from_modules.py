@@ -38,8 +38,7 @@ from peercron.node.python_jobs.module_documents import (
     without_refused,
 )
 from peercron.node.python_jobs.module_import_problems import ImportProblems
-from peercron.node.python_jobs.pools_from_modules import changed_pools, pool_warnings, without_contradictions
-from peercron.system.service_steps import advised, change_setting
+from peercron.node.python_jobs.pools_from_modules import changed_pools, pool_refusals, without_contradictions
 from peercron.system.telemetry.recent_warnings import PROBLEMS
 from peercron.views.problems.old_code import outdated_text
 
@@ -52,9 +51,7 @@ PAUSE_S: Final = 1.0
 _TEMPORARY: Final = frozenset({"unsupported", "unknown_outcome"})
 #: Names of the log events that report a failed import. Each import first removes these events from PROBLEMS, the recent
 #: warnings. It logs them again if the problem persists.
-_WARNINGS: Final = frozenset(
-    {"import_failed", "import_outdated", "import_refused", "import_skipped", "import_waits", "import_warning"}
-)
+_WARNINGS: Final = frozenset({"import_failed", "import_outdated", "import_refused", "import_waits"})
 
 
 class ReplicatedState(Protocol):
@@ -85,7 +82,7 @@ class Rivals(NamedTuple):
     moved: list[str]
     #: Key -> the error, for the jobs that both modules define.
     clashes: dict[str, str]
-    #: Keys of the jobs that the import skips without a warning: a process with older code has declared them here, or a
+    #: Keys of the jobs that the import skips without a problem: a process with older code has declared them here, or a
     #: package and its module both have them.
     outdated: list[str]
 
@@ -168,6 +165,8 @@ class JobImports:
         self._unreported: dict[str, dict[str, int]] = {}
         #: Those of these owners whose jobs another node has changed since. Their versions do not count as deployed.
         self._replaced: list[str] = []
+        #: Keys of the decorated functions in other modules that the cluster had no job for.
+        self._outside: list[str] = []
 
     async def run(self, *, renew_class_processes: bool = False) -> list[ModuleResult]:
         """Import all modules, and apply the jobs of those that can be imported. Problems are logged.
@@ -183,14 +182,14 @@ class JobImports:
         return await self._apply_all()
 
     def is_due(self) -> bool:
-        """Return whether `follow` has work: the level has risen, or the newer code that other nodes had is gone."""
+        """Return whether `follow` has work: the level has risen, newer code is gone, or a missing job has come."""
         state = self._cluster.state
         if self._unreported:
             return state.level in rules.CODE_VERSIONS
         if not self._digests:  # this node may have had modules before its start
             return self._node_id in state.node_code and not self._is_application
         is_free = any(not newer_nodes(state, self._node_id, *each) for each in self._held_back)
-        return is_free or self._news(state) is not None
+        return is_free or any(key in state.job_uids for key in self._outside) or self._news(state) is not None
 
     async def follow(self) -> None:
         """Do the work that `is_due` has found, with the modules of the last import. Raises ProposalError."""
@@ -225,7 +224,7 @@ class JobImports:
         return names
 
     async def _apply_all(self) -> list[ModuleResult]:
-        found, self._held_back = self._found, set()
+        found, self._held_back, self._outside = self._found, set(), []
         PROBLEMS.forget(_WARNINGS)
         if self._node_id and any(self._digests.values()):  # failures alone are logged without a leader
             with suppress(ProposalError):  # the node is no member any more
@@ -235,7 +234,6 @@ class JobImports:
             with suppress(ProposalError):  # `_apply` reports it
                 await self._take_moved_jobs(each)
         results = [await self._apply(each) for each in found]
-        _log_warnings(found, lambda key: key in self._cluster.state.job_uids)
         self._problems.set({each.module: each.problem for each in results if each.problem and not each.is_outdated})
         self._unreported = {} if is_reported else {owner: self._revisions(owner) for owner in self._digests}
         return results
@@ -286,18 +284,24 @@ class JobImports:
         for module, reason in jobs.failed.items():
             log.error("import_failed", extra={"module_name": module, "reason": reason})
         rivals = await self._rivals(found)
-        skipped = skipped_jobs(self._cluster.state, jobs.document)
-        for text in pool_warnings(self._cluster.state, jobs.document, {*skipped, *jobs.kept}):
-            log.warning("import_warning", extra={"reason": text})
-        for key, reason in skipped.items():
-            if key in rivals.clashes:
-                jobs.refusals.append(rivals.clashes[key])
-            elif key not in rivals.outdated:
-                log.warning("import_skipped", extra={"job": key, "reason": reason})
+        advice = "give the code's job another name, or remove the other with `peercron job rm` and reload"
+        for key, reason in skipped_jobs(self._cluster.state, jobs.document).items():
+            if key not in rivals.outdated:
+                jobs.refusals.append(rivals.clashes.get(key) or f"{key.removeprefix('default/')}: {reason}; {advice}")
+        jobs.refusals += self._without_module(found.document.get("outside", {}))
         for reason in jobs.refusals:
             log.error("import_refused", extra={"owner": jobs.document.owner, "reason": reason})
         problems = [f"{module}: {reason}" for module, reason in jobs.failed.items()] + jobs.refusals
         return ModuleResult(found.module, len(found.document["jobs"]), "; ".join(problems))
+
+    def _without_module(self, outside: Mapping[str, str]) -> Iterator[str]:
+        """Yield a problem, once in each import, for the functions of other modules that nobody makes a job of."""
+        known = {*self._outside, *(key for each in self._found for key in each.targets())} if outside else set()
+        for key, target in outside.items():
+            if key not in known and key not in self._cluster.state.job_uids:
+                self._outside.append(key)
+                advice = f"add {target.partition(':')[0]} to jobs=[…] or --import"
+                yield f"{target} does not run, because no node has imported its module; {advice}"
 
     def _owned_targets(self, module: str) -> Iterator[tuple[str, str]]:
         for job in self._cluster.state.jobs.values():
@@ -307,13 +311,19 @@ class JobImports:
     async def _apply_jobs(self, jobs: ModuleJobs) -> None:
         """Apply the jobs. Those that the cluster refuses are left out, and added to `jobs.refusals`."""
         refusals: dict[str, str] = {}
+        of_pools: dict[str, str] = {}
         siblings = {f"{IMPORT_OWNER}{module}" for module in self._imported}
 
         def wanted(state: ClusterState) -> ApplyJobs | None:
             if self._newer_nodes(jobs.document.owner.removeprefix(IMPORT_OWNER)):  # another node was faster
                 return None
-            limits = jobs.defaults_per_node
-            return import_command(state, jobs.document, jobs.kept, siblings.__contains__, jobs.parameters, limits)
+            of_pools.clear()
+            of_pools.update(pool_refusals(state, jobs.document, siblings.__contains__))
+            document = replace(
+                jobs.document, specs=tuple(each for each in jobs.document.specs if each.key not in of_pools)
+            )
+            kept, limits = {*jobs.kept, *of_pools}, jobs.defaults_per_node
+            return import_command(state, document, kept, siblings.__contains__, jobs.parameters, limits)
 
         def accepted(state: ClusterState) -> ApplyJobs | None:
             refusals.clear()
@@ -327,8 +337,7 @@ class JobImports:
             if not refusals:  # no single job is the reason
                 raise
             await self._propose(jobs.document.owner, accepted)
-            jobs.refusals += [f"{key.removeprefix('default/')}: {reason}" for key, reason in refusals.items()]
-            jobs.kept.update(refusals)
+        jobs.refusals += [f"{key.removeprefix('default/')}: {reason}" for key, reason in (of_pools | refusals).items()]
 
     async def _propose(self, owner: str, command_for: Callable[[ClusterState], Command | None]) -> None:
         logged = ""
@@ -349,19 +358,6 @@ class JobImports:
                 await asyncio.sleep(PAUSE_S)
             else:
                 return
-
-
-def _log_warnings(found: Sequence[ImportedModule], exists: Callable[[str], bool]) -> None:
-    """Log the warnings about the code of the modules. A job that `exists` in the cluster needs no module here."""
-    documents = [each.document for each in found if each.document is not None]
-    texts = [text for document in documents for text in document.get("warnings", ())]
-    for key, target in [pair for document in documents for pair in document.get("outside", {}).items()]:
-        if not exists(key) and not any(key in each.targets() for each in found):
-            advice = f"add {target.partition(':')[0]} to --import or jobs=[…], unless other nodes run it"
-            text = f"{target} does not run here, because nobody has named its module: {advice}"
-            texts.append(advised(text, change_setting("--import")))
-    for text in dict.fromkeys(texts):
-        log.warning("import_warning", extra={"reason": text})
 
 
 def import_command(

@@ -7,7 +7,7 @@ The document of a module is the content of a jobs.toml, with these further keys:
 - "failed": the modules of a package that cannot be imported, each with the reason.
 - "parameters": "module:name" -> the parameters of that function, if it has any.
 - "limits_parts": its steps get the default of `execution.attached.part_limits`, because it is an application's.
-- "warnings": sentences about code that does not do what it seems to do.
+- "warnings": sent by applications of release 0.7.0, and not read.
 - "outside": key -> "module:name" of the decorated functions in other modules.
 """
 

@@ -2,7 +2,8 @@
 
 The owner of such a pool names the declaration too, as in "import:shop (size 10 and rate 14/s)". An import stores a pool
 only if that declaration has changed. So a restart never undoes a `pool set`, with which an operator may have stopped
-the jobs. An import never deletes a pool, and never changes one that an operator or a file has made.
+the jobs. An import never deletes a pool, and never changes one that an operator or a file has made. It refuses
+the jobs that declare other limits for such a pool.
 """
 
 from __future__ import annotations
@@ -13,7 +14,6 @@ from hashlib import sha256
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.pools import NO_RATE, format_rate
 from peercron.core.model.resources import DeclaredPool
 from peercron.core.queries.jobs.resources import owner_of, present_resource
 from peercron.core.row_copies import replace
@@ -59,20 +59,19 @@ def changed_pools(
         yield replace(pool, owner=f"{_short(document.owner)} ({limits_of(pool)})")
 
 
-def pool_warnings(state: ClusterState, document: JobsDocument, skipped: Collection[str]) -> Iterator[str]:
-    """After an import, yield a sentence for each pool that has other limits than the code says."""
-    for pool in _declared(document, skipped):
+def pool_refusals(state: ClusterState, document: JobsDocument, is_sibling: Callable[[str], bool]) -> dict[str, str]:
+    """Return key -> reason for the jobs that declare other limits for a pool which the import must not change."""
+    changing = {pool.name for pool in changed_pools(state, document, (), is_sibling)}
+    reasons = {}
+    for pool in _declared(document, ()):
         present, owner = present_resource(state, pool), owner_of(state, pool)
-        if not isinstance(present, DeclaredPool) or present == pool:
+        if pool.name in changing or not isinstance(present, DeclaredPool) or present == pool:
             continue
-        earlier = _OWNER.fullmatch(owner)
-        if not owner or (earlier and earlier[2] == limits_of(pool)):
-            command = f"peercron pool set {pool.name} {pool.size} --rate {format_rate(pool.rate or NO_RATE)}"
-            why = f"an operator has set it; change the code, or run `{command}`"
-        else:
+        if (earlier := _OWNER.fullmatch(owner)) is None or earlier[2] != limits_of(pool):  # or else it is a `pool set`
+            why = f"it belongs to {earlier[1] if earlier else owner or 'an operator'}, and has {limits_of(present)}"
             advice = f'write pool="{pool.name}" to share it, or choose another name'
-            why = f"it belongs to {earlier[1] if earlier else owner}; {advice}"
-        yield f"pool {pool.name} keeps {limits_of(present)}, although the code says {limits_of(pool)}: {why}"
+            reasons[pool.name] = f"pool {pool.name} cannot get {limits_of(pool)}: {why}; {advice}"
+    return {spec.key: reasons[spec.definition.pool] for spec in document.specs if spec.definition.pool in reasons}
 
 
 def _declared(document: JobsDocument, skipped: Collection[str]) -> list[DeclaredPool]:

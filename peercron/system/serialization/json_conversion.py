@@ -28,6 +28,13 @@ T = TypeVar("T")
 _PLAIN: Final = (str, int, float, type(None))
 
 
+class DroppedValue:
+    """Stands for a result that JSON would change, and that its caller therefore must not get."""
+
+    def __init__(self, why: str) -> None:
+        self.why = why
+
+
 def to_json(value: object, *, naive: bool = False) -> Any:
     """Return a value that `json.dumps` can write. This function also works as the `default` of `json.dumps`.
 

@@ -25,11 +25,6 @@ def lost_subclasses(value: object, kind: Any) -> list[tuple[type, type]]:
     return list(dict.fromkeys(_differences(value, arrived)))
 
 
-def has_more_fields(own: Any, base: Any) -> bool:
-    """Return whether a dataclass has a field that its base class lacks."""
-    return not {field.name for field in fields(own)} <= {field.name for field in fields(base)}
-
-
 def _is_record(kind: type) -> bool:
     return is_model(kind) or is_dataclass(kind)
 

@@ -37,14 +37,6 @@ def test_a_job_with_a_limit_or_with_parts_that_start_together_is_unchanged(keys)
     assert with_part_limits(module_with(**keys)) == module_with(**keys)
 
 
-def test_many_shards_still_start_together_with_a_warning_that_names_the_key():
-    module = module_with(mode="parallel", shards=33)
-    module.document["warnings"] = ["an earlier one"]
-    document = with_part_limits(module).document
-    assert document["jobs"] == module.document["jobs"]
-    assert ['concurrency={"per_node": 2}' in text for text in document["warnings"]] == [False, True]
-
-
 def test_a_module_that_cannot_be_imported_keeps_its_problem():
     broken = ImportedModule("shop", problem="SyntaxError")
     assert with_part_limits(broken) == broken

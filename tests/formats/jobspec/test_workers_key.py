@@ -7,7 +7,6 @@ import pytest
 import peercron
 from peercron.formats.jobspec.parse import read_job
 from peercron.formats.jobspec.render import render_job
-from peercron.jobs import class_keys
 from peercron.previews.job_preview import notes
 from peercron.testing import LocalCluster
 from tests.core.builders import NOW, definition
@@ -19,17 +18,6 @@ def test_the_key_is_read_and_written(given):
     spec = read_job({"name": "a", "shell": "true", "workers": given})
     assert spec.definition.workers == ("web",)
     assert render_job(spec.definition)["workers"] == ["web"]
-
-
-@pytest.mark.parametrize(("value", "is_key"), [("web", True), (("web", "db"), True), (4, False), ("4", False)])
-def test_a_number_of_workers_stays_the_own_attribute_of_a_class(value, is_key):
-    class Resize(peercron.Job):
-        workers = value
-
-        def run(self, ctx):
-            pass
-
-    assert ("workers" in class_keys.job_keys(Resize)) is is_key
 
 
 def test_the_nodes_of_a_test_cluster_stand_in_for_workers():

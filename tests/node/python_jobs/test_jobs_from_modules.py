@@ -108,7 +108,7 @@ def test_an_import_that_waits_for_upgrades_logs_each_fact_once(
 
     assert run_in_manual_time(run()) == 3 * jobs_from_modules.PAUSE_S
     logged = [(record.msg, record.__dict__["reason"]) for record in caplog.records if "reason" in record.__dict__]
-    assert logged == [("import_waits", "upgrade n2"), ("import_skipped", "the job exists, and no import created it")]
+    assert [event for event, _ in logged] == ["import_waits", "import_refused"]
 
 
 @pytest.mark.parametrize("renew_class_processes", [True, False])

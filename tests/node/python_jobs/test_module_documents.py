@@ -6,11 +6,13 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.command_result import Refused as Refusal
+from peercron.core.commands.jobs import PutJob
 from peercron.core.reasons import words
 from peercron.errors import Refused
 from peercron.execution.interfaces import ImportedModule
+from peercron.formats.jobspec.parse import read_job
 from peercron.node.python_jobs.jobs_from_modules import JobImports
-from tests.core.builders import NOW, cluster
+from tests.core.builders import NOW, cluster, done
 
 
 class Cluster:
@@ -88,6 +90,23 @@ async def test_a_package_takes_over_the_jobs_of_a_module_that_is_no_longer_named
     assert site.timeouts == {"x": 2}
 
 
-async def test_warnings_are_logged_but_not_for_a_job_that_the_cluster_has(caplog):
-    await Cluster().deploy(job("x"), warnings=["odd"], outside={"default/x": "a:x", "default/y": "b:y"})
-    assert [each.reason.partition(",")[0] for each in caplog.records] == ["odd", "b:y does not run here"]
+async def test_the_warnings_of_an_application_of_0_7_0_are_no_problem():
+    assert await Cluster().deploy(job("x"), warnings=["odd"]) == ""
+
+
+async def test_a_function_that_no_node_has_is_a_problem_until_the_cluster_has_its_job():
+    site, problems = Cluster(), Mock()
+    outside = {"default/x": "a:x", "default/y": "b:y"}
+    found = ImportedModule("shop", {"version": 1, "owner": "import:shop", "jobs": [job("x")], "outside": outside})
+    imports = JobImports(site, Mock(scan=AsyncMock(return_value=[found])), problems, node_id="a")
+    (result,) = await imports.run()
+    assert (result.problem.partition(",")[0], imports.is_due()) == ("b:y does not run", False)
+    done(site.state, PutJob(read_job(job("y")).definition))
+    await imports.follow()
+    problems.set.assert_called_with({})
+
+
+async def test_a_job_whose_name_another_owner_has_is_a_problem():
+    site = Cluster()
+    done(site.state, PutJob(read_job({"name": "x", "shell": "true"}).definition))
+    assert "x: the job exists, and no import created it; give the code's job" in await site.deploy(job("x"))

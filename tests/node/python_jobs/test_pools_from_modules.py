@@ -56,18 +56,20 @@ async def test_the_pool_follows_the_code_and_a_restart_writes_nothing(site):
 async def test_what_an_operator_sets_lasts_until_the_declaration_changes(site):
     await site.start(module("shop"))
     done(site.state, SetPool("api", 0))
-    size, log = await site.start(module("shop", timeout="5s"))
-    assert (size, "peercron pool set api 10 --rate none" in log) == (0, True)
+    assert await site.start(module("shop", timeout="5s")) == (0, "")
     assert await site.start(module("shop", 0)) == (0, "")
     assert await site.start(module("shop")) == (10, "")
 
 
 @pytest.mark.parametrize("owner", ["", "ops"])
-async def test_the_pool_of_an_operator_or_a_file_is_used_as_it_is(site, owner):
+async def test_a_job_that_declares_other_limits_for_the_pool_of_an_operator_or_a_file_is_refused(site, owner):
     done(site.state, ApplyJobs((), resources=(DeclaredPool("api", 3, owner),), is_file=True))
-    assert await site.start(module("shop", 3)) == (3, "")
     size, log = await site.start(module("shop"))
-    assert (size, (owner or "an operator") in log, list(site.state.job_uids)) == (3, True, ["default/shop"])
+    assert (size, (owner or "an operator") in log, site.state.jobs) == (3, True, {})
+    assert await site.start(module("shop", pool="api")) == await site.start(module("shop", 3)) == (3, "")
+    stored = dict(site.state.jobs)
+    assert 'write pool="api"' in (await site.start(module("shop", timeout="5s")))[1]
+    assert site.state.jobs == stored
 
 
 async def test_a_file_needs_take_over_and_then_keeps_the_pool(site):

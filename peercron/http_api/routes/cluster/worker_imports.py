@@ -32,7 +32,7 @@ from peercron.node.python_jobs.jobs_from_modules import (
     module_of,
     skipped_jobs,
 )
-from peercron.node.python_jobs.pools_from_modules import pool_warnings
+from peercron.node.python_jobs.pools_from_modules import pool_refusals
 from peercron.system.cooperative_iteration import filter_cooperatively
 from peercron.views.problems.old_code import outdated_text
 
@@ -88,15 +88,15 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     limits = {spec.key: default_per_node(table) for spec, table in zip(document.specs, tables, strict=True)}
     # A worker learns its namespace only from the first response.
     kept = tuple(own_key(request, short_name(key)) for key in body.kept)
-    skipped, command = (
-        skipped_jobs(state, document),
-        import_command(state, document, kept, lambda other: other.endswith(f"@{group}"), body.parameters, limits),
-    )
+
+    def is_sibling(other: str) -> bool:
+        return other.endswith(f"@{group}")
+
+    if refusals := pool_refusals(state, document, is_sibling):
+        raise ConfigError([Problem("", reason) for reason in dict.fromkeys(refusals.values())])
+    command = import_command(state, document, kept, is_sibling, body.parameters, limits)
     changed = int((await commit(request, command)).value or 0) if command is not None else 0
-    answer: api.Imported = {"changed": changed, "skipped": _skipped(state, document, group, others, obstacles)}
-    if (warnings := list(pool_warnings(await fresh_state(request), document, skipped))) or document.resources:
-        answer["warnings"] = warnings
-    return answer
+    return {"changed": changed, "skipped": _skipped(state, document, group, others, obstacles)}
 
 
 async def _report_code(request: web.Request, state: ClusterState, group: str, full_group: str) -> tuple[str, bool]:

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from peercron import Job
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.limits import SHARD_TAILS_KEPT, SHARDS_MAX
@@ -13,7 +12,6 @@ from peercron.core.model.policies import Concurrency, Guarantee, MaxFailures, Mo
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.reasons import words
-from peercron.jobs.class_keys import job_keys
 from peercron.views.json_rows import find_run_view
 from peercron.views.runs.history import row_of_run
 from tests.core.builders import cluster, complaint, definition, done, finished, info, put, run_row, started
@@ -142,9 +140,3 @@ def test_each_shard_succeeds_once_whichever_nodes_come_and_go(seed):
 def test_shards_that_cannot_work_are_refused(changes):
     invalid = replace(definition(mode=Mode.PARALLEL, shards=2), **changes)
     assert complaint(cluster("a"), PutJob(invalid)) == "shards"
-
-
-@pytest.mark.parametrize(("mode", "is_setting"), [("parallel", True), ("single", False)])
-def test_attributes_of_a_job_class_are_settings_only_in_mode_parallel(mode, is_setting):
-    keys = job_keys(type("Sum", (Job,), {"mode": mode, "shards": 8, "max_failures": 1, "run": lambda self, ctx: None}))
-    assert (keys.get("shards"), keys.get("max_failures")) == ((8, 1) if is_setting else (None, None))
