@@ -354,7 +354,8 @@ async def test_a_scan_reports_all_problems_of_a_class(tmp_path: Path, monkeypatc
         (found,) = await node.supervisor.scan()
     finally:
         await node.supervisor.close(grace_s=0)
-    problems = "unknown key shedule; did you mean schedule?; has no run(self, ctx)"
+    typo = "shedule: a Python job has no such key; did you mean schedule? (call it _shedule if it is the class's own)"
+    problems = f"{typo}; has no run(self, ctx)"
     assert [job["refused"] for job in (found.document or {})["jobs"]] == [problems]
 
 
