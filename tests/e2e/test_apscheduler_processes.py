@@ -297,3 +297,28 @@ def test_the_first_example_of_the_page_runs(tmp_path):
         for process in processes:
             process.send_signal(signal.SIGINT)
             process.wait(30)
+
+
+WITHOUT_ID = """
+import sys, threading
+class Service:
+    def __init__(self):
+        self.lock = threading.Lock()
+    def tick(self):
+        pass
+stores = {"default": ClusterJobStore()} if "stored" in sys.argv else {}
+scheduler = watch(BackgroundScheduler(node=NODE, jobstores=stores))
+scheduler.start()
+scheduler.add_job({"lambda": lambda: None, "method": Service().tick, "stored": tick}[sys.argv[1]], "cron", second="*")
+time.sleep(300)
+"""
+
+
+@pytest.mark.parametrize("kind", ["lambda", "method", "stored"])
+def test_a_job_without_an_id_that_each_process_adds_after_the_start_runs_once(tmp_path, kind):
+    with App(tmp_path, PEERCRON_PEERS=free_addresses(1)[0]) as app:
+        for _ in range(2):
+            app.start(sys.executable, "shop.py", kind, **write(app, WITHOUT_ID))
+        until(lambda: len(started(app)) == 2, "both schedulers")
+        more_slots(app, 5)
+        assert_once(app)

@@ -15,7 +15,7 @@ from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.triggers.date import DateTrigger
 
 from peercron.contrib.apscheduler.claimer import Claim, Claimer, News
-from peercron.contrib.apscheduler.identity import Call, digest, function_text, name_of_id, schedule_text, slug
+from peercron.contrib.apscheduler.identity import Call, digest, name_of_id, schedule_text, slug
 from peercron.contrib.apscheduler.job_stores import ClusterJobStore, next_run_time_of
 from peercron.contrib.apscheduler.slots import first_after, from_ms, is_too_late, to_ms, zone_of
 
@@ -56,9 +56,13 @@ class Addition:
 
 
 def generated_name(job: Any, addition: Addition) -> str:
-    """Return a name for a job without an id, from its function, arguments and trigger."""
+    """Return a name for a job without an id, from its function, arguments and trigger.
+
+    Before the start, all processes add the same jobs in the same order. Later, each may add those of another user.
+    """
+    call = Call(job, by_content=not addition.is_before_start)
     schedule = schedule_text(job.trigger, exact=not addition.runs_now)
-    return f"{slug(job.name)}-{digest(job.name, Call(job).digest, schedule)[:12]}"
+    return f"{slug(job.name)}-{digest(job.name, call.digest, schedule)[:12]}"
 
 
 class WrappedStore(BaseJobStore):
@@ -219,7 +223,6 @@ class DeclaredJobs(ClaimingStore):
         self._by_name: dict[str, _Entry] = {}
         #: Ids of the jobs that run in this process without a claim.
         self._local: set[str] = set()
-        self._warned: set[str] = set()
 
     def add_job(self, job: Any) -> None:
         self.inner.add_job(job)
@@ -299,22 +302,10 @@ class DeclaredJobs(ClaimingStore):
             return True  # it will not run, and each start would raise an alert
         if addition.has_id or addition.is_before_start:
             return False
-        if addition.runs_now:
-            return True
-        if (is_local := not Call(job).is_plain) and (function := function_text(job.func)) not in self._warned:
-            self._warned.add(function)
-            log.warning(
-                "job %s runs in each process that adds it, because it has a lambda, a method or an object and no id; "
-                "to run it only once, give it an id, or add it before start()",
-                job.name,
-            )
-        return is_local
+        return addition.runs_now or (isinstance(job.trigger, DateTrigger) and not Call(job, by_content=True).is_exact)
 
     def _free_name(self, job: Any, addition: Addition) -> str:
         first = name_of_id(self._alias, generated_name(job, addition))
-        if first in self._by_name and not Call(job).is_plain and first not in self._warned:
-            self._warned.add(first)
-            log.warning("jobs %s differ only in objects, so their order tells them apart; give each an id", job.name)
         return next(name for n in count(1) if (name := first if n == 1 else f"{first}-{n}") not in self._by_name)
 
     def _entry(self, job: Any, name: str = "") -> _Entry:

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import count
 from typing import Any, Final, Literal
 
 from apscheduler import util
@@ -16,6 +17,7 @@ from apscheduler.events import EVENT_SCHEDULER_SHUTDOWN
 from apscheduler.jobstores.base import ConflictingIdError, JobLookupError
 from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers import SchedulerAlreadyRunningError, asyncio, background, base, blocking
+from apscheduler.triggers.date import DateTrigger
 
 from peercron.client.application import arguments_of_own_node, find_application
 from peercron.client.launcher import server_processes
@@ -34,10 +36,12 @@ from peercron.contrib.apscheduler.claiming_stores import (
 )
 from peercron.contrib.apscheduler.cluster import Cluster
 from peercron.contrib.apscheduler.held_jobs import CommandJobs, HeldJobs, is_loading_application
+from peercron.contrib.apscheduler.identity import Call, digest
 from peercron.contrib.apscheduler.job_stores import ClusterJobStore, LocalJobStore
 from peercron.core.names import is_valid_name
 from peercron.embedded.node_for_threads import NodeInThread, call_at_exit, start_in_thread
 from peercron.embedded.sigterm import call_at_sigterm
+from peercron.errors import ConfigError, Problem
 from peercron.system.serialization.type_hints import signature_of
 
 #: The default of `misfire_grace_time`. With APScheduler's 1 s, an election or a restart would drop runs.
@@ -93,7 +97,7 @@ class Clustered(base.BaseScheduler):
         self._claimer_thread: threading.Thread | None = None
         #: Id of a job that the caller has given no id, and that is in no store yet -> whether it runs at once.
         self._unnamed: dict[str, bool] = {}
-        #: Ids that were derived for the jobs in shared stores during the start.
+        #: Ids that were derived for the jobs in shared stores since the start.
         self._derived: set[str] = set()
         #: Why the scheduler has started without claims, and must run no slots. None: it may run slots.
         self._held_for: Reason | None = None
@@ -249,7 +253,9 @@ class Clustered(base.BaseScheduler):
             if self._held_for is not None:
                 store.use(self._idle_claimer(starts_node=True))
                 return CommandJobs(store, self._held_for)
-            log.warning("this process has no node, so ClusterJobStore keeps its jobs only in memory")
+            if not is_test_run():
+                advice = "name one in PEERCRON_ADDR, or use MemoryJobStore, whose jobs end with the process"
+                raise ConfigError([Problem("ClusterJobStore", f"this process has no node and no cluster; {advice}")])
             store = MemoryJobStore()
         if isinstance(store, LocalJobStore):
             return store
@@ -298,6 +304,22 @@ class Clustered(base.BaseScheduler):
                 except Exception:  # the next claim of each job corrects the store
                     log.exception("job store %s has failed", alias)
 
+    def _derive_id(self, job: Any, store: WrappedStore, addition: Addition) -> str:
+        """Return the id that all processes give this job in a shared store, or "" if it is a job of its own."""
+        name = generated_name(job, addition)
+        if addition.is_before_start:
+            while name in self._derived:
+                name += "_"
+            return name
+        if isinstance(job.trigger, DateTrigger) or not Call(job, by_content=True).is_exact:
+            return ""
+        for number in count():
+            job_id = digest(name, number) + digest(number, name)  # programs may store it, so it looks like a random one
+            found = store.lookup_job(job_id)
+            if found is None or (job_id not in self._derived and generated_name(found, addition) == name):
+                break
+        return job_id
+
     # These replace private methods of APScheduler.
 
     def _configure(self, config: dict[str, Any]) -> None:
@@ -314,11 +336,9 @@ class Clustered(base.BaseScheduler):
         addition = partial(Addition, is_before_start, has_time=hasattr(job, "next_run_time"), runs_now=bool(runs_now))
         if not isinstance(store.inner, MemoryJobStore) and not has_id:
             has_id = True
-            if is_before_start:  # otherwise each process would store a further copy at each start
-                job.id, replace_existing = generated_name(job, addition()), True
-                while job.id in self._derived:
-                    job.id += "_"
-                self._derived.add(job.id)
+            if derived := self._derive_id(job, store, addition()):  # otherwise each process would store a further copy
+                job.id, replace_existing = derived, True
+                self._derived.add(derived)
         store.addition = addition(has_id=has_id, replaces=replace_existing, is_inherited=self._is_inheriting)
         try:
             super()._real_add_job(job, jobstore_alias, replace_existing)
@@ -404,7 +424,7 @@ class BackgroundScheduler(Clustered, background.BackgroundScheduler):
     def get_jobs(self, jobstore: str | None = None, *args: Any, **options: Any) -> list[Any]:
         jobs = list(super().get_jobs(jobstore, *args, **options))
         pending = {job.id for job in jobs}
-        stores = self._stores_of_master(jobstore).values()
+        stores = self._stores_of_master(jobstore, needs_all=True).values()
         return jobs + [job for store in stores for job in store.get_all_jobs() if job.id not in pending]
 
     def remove_job(self, job_id: str, jobstore: str | None = None) -> None:
@@ -417,7 +437,7 @@ class BackgroundScheduler(Clustered, background.BackgroundScheduler):
         super().remove_job(job_id, jobstore)
 
     def remove_all_jobs(self, jobstore: str | None = None) -> None:
-        for store in self._stores_of_master(jobstore).values():
+        for store in self._stores_of_master(jobstore, needs_all=True).values():
             store.remove_all_jobs()
         super().remove_all_jobs(jobstore)
 
@@ -436,22 +456,24 @@ class BackgroundScheduler(Clustered, background.BackgroundScheduler):
             return
         self._master = _Master(node, paused, has_cluster=node is None or not server_processes.may_change_user())
         self._derived.clear()
-        if not self._master.has_cluster and any(isinstance(each, ClusterJobStore) for each in self._jobstores.values()):
-            log.warning(
-                "this master cannot read the jobs in ClusterJobStore, because it runs as root and does not know the "
-                "user of its workers yet: start the scheduler in the application, not in Gunicorn's configuration"
-            )
         self._settle_pending_jobs(is_start=True)
         server_processes.call_in_workers(self._start_in_worker)
 
-    def _stores_of_master(self, only: str | None = None) -> dict[str, HeldJobs]:
-        """In a master, return the stores that outlive a process, each started. Elsewhere, return none."""
+    def _stores_of_master(self, only: str | None = None, *, needs_all: bool = False) -> dict[str, HeldJobs]:
+        """In a master, return the stores that outlive a process, each started. Elsewhere, return none.
+
+        With `needs_all`, raises ConfigError instead of leaving out a store that the master cannot read.
+        """
         if (master := self._master) is None:
             return {}
         for alias, store in self._jobstores.items():
             if isinstance(store, HeldJobs | MemoryJobStore):
                 continue
             if isinstance(store, ClusterJobStore):
+                if not master.has_cluster and needs_all and only in (None, alias):
+                    why = "this master runs as root, and cannot read the jobs before it knows the user of its workers"
+                    advice = "start the scheduler in the application, not in Gunicorn's configuration"
+                    raise ConfigError([Problem("ClusterJobStore", f"{why}; {advice}")])
                 if not master.has_cluster:
                     continue
                 store.use(self._idle_claimer())

@@ -20,7 +20,7 @@ from peercron.contrib.apscheduler.borrowed_node import GONE_S
 from peercron.contrib.apscheduler.claimer import Claimer
 from peercron.core.commands.leases import CloseClient
 from peercron.embedded import node_for_threads
-from peercron.errors import Unreachable
+from peercron.errors import ConfigError, Unreachable
 from tests.contrib.apscheduler.test_schedulers import CALLS, SharedStore, work
 
 
@@ -128,7 +128,7 @@ def test_processes_that_are_switched_off_claim_at_the_named_cluster(world, make,
 
 
 @pytest.mark.parametrize("command", ["app.py", "manage.py tick"])
-@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("store", STORES[:2])
 def test_a_process_that_is_switched_off_and_has_no_cluster_runs_its_slots(
     world, make, monkeypatch, caplog, command, store
 ):
@@ -136,6 +136,12 @@ def test_a_process_that_is_switched_off_and_has_no_cluster_runs_its_slots(
     run(world, [start_ticking(make(command, store()))], 7)
     assert (len(CALLS), world.state.jobs) == (3, {})
     assert "runs all jobs itself, because PEERCRON_EMBEDDED is 0" in caplog.text
+
+
+def test_a_cluster_store_without_a_cluster_is_refused(make, monkeypatch):
+    monkeypatch.setenv("PEERCRON_EMBEDDED", "0")
+    with pytest.raises(ConfigError, match="ClusterJobStore: this process has no node and no cluster"):
+        make("app.py", ClusterJobStore()).start()
 
 
 def test_a_process_that_is_switched_off_claims_at_the_servers_node_until_that_is_gone(world, make, monkeypatch):
@@ -283,7 +289,15 @@ def test_a_master_adds_a_job_only_if_its_store_lacks_it(world, make, server, mon
         run(world, [scheduler], 4)
     assert CALLS == [(1,)] * 4
     assert "refused" not in caplog.text
-    assert ("cannot read the jobs" in caplog.text) == (kind == "cluster of root")
+
+
+def test_a_master_of_root_refuses_to_list_or_clear_a_store_that_it_cannot_read(make, server, monkeypatch):
+    monkeypatch.setattr(server_processes, "may_change_user", lambda: True)
+    scheduler = make("gunicorn", ClusterJobStore())
+    scheduler.start()
+    for method in (scheduler.get_jobs, scheduler.remove_all_jobs):
+        with pytest.raises(ConfigError, match="cannot read the jobs"):
+            method()
 
 
 @pytest.mark.parametrize("kind", ["memory", "shared", "cluster"])

@@ -321,7 +321,7 @@ def test_lambdas_and_methods_before_the_start_run_once(world):
     assert sorted(CALLS) == [("ann",), ("bob",), ("lambda", "ann"), ("lambda", "bob")]
 
 
-def test_jobs_of_two_users_never_merge(world, caplog):
+def test_jobs_of_two_users_never_merge(world):
     at = world.now().replace(microsecond=0) + timedelta(seconds=2)
     for name in ("ann", "bob"):
         process = world.process().begin()
@@ -331,7 +331,72 @@ def test_jobs_of_two_users_never_merge(world, caplog):
         process.add_job(work, args=["at once"])
     world.run(3)
     assert sorted(CALLS) == [("ann",)] * 3 + [("at once",)] * 2 + [("bob",)] * 3
-    assert "give it an id" in caplog.text
+
+
+class Chat:
+    """Has its id in a slot, and an attribute that no two processes can compare."""
+
+    __slots__ = ("_id", "connection")
+
+    def __init__(self, name):
+        self._id, self.connection = name, object()
+
+    def remind(self):
+        CALLS.append((self._id,))
+
+
+class Message:
+    def __init__(self, name):
+        self.chat = Chat(name)
+
+    def remind(self):
+        self.chat.remind()
+
+
+def closure_of(user, scheduler):
+    return lambda: scheduler.running and user.remind()
+
+
+@pytest.mark.parametrize("kind", [User, Chat, Message])
+@pytest.mark.parametrize("function_of", [lambda user, _: user.remind, closure_of])
+def test_a_recurring_job_after_the_start_runs_once_for_each_user(world, kind, function_of):
+    for number, names in enumerate((["all", "ann"], ["bob", "all"])):
+        process = world.process().begin()
+        process._pid = number
+        for name in names:
+            process.add_job(function_of(kind(name), process), "cron", second="*/2")
+    world.run(3)
+    assert sorted(CALLS) == [("all",), ("ann",), ("bob",)]
+
+
+def test_date_jobs_after_the_start_merge_only_if_they_are_certainly_equal(world):
+    at = world.now().replace(microsecond=0) + timedelta(seconds=2)
+    for name in ("ann", "bob"):
+        process = world.process().begin()
+        process.add_job(lambda: work("lambda"), "date", run_date=at)
+        process.add_job(User("all").remind, "date", run_date=at)
+        process.add_job(lambda user: user.name.remind(), "date", run_date=at, args=[User(User(name))])
+    world.run(3)
+    assert sorted(CALLS) == [("all",), ("ann",), ("bob",), ("lambda",)]
+
+
+def test_a_job_after_the_start_runs_as_often_as_one_process_has_added_it(world, store):
+    for _ in range(2):
+        process = world.process(jobstores={"default": store()}).begin()
+        for name in ("twice", "twice", "once"):
+            process.add_job(User(name).remind, "cron", second="*/2")
+        process.send()
+    world.run(3)
+    assert sorted(CALLS) == [("once",), ("twice",), ("twice",)]
+
+
+def test_a_stored_job_that_was_modified_is_not_replaced_by_a_new_one(world):
+    rows = MemoryJobStore()
+    for name in ("ann", "bob"):
+        process = world.process(jobstores={"default": SharedStore(rows)}).begin()
+        process.add_job(work, "cron", second="*/2", args=["draft"]).modify(args=[name])
+    world.run(3)
+    assert sorted(CALLS) == [("ann",), ("bob",)]
 
 
 def test_local_jobs_run_in_every_process(world):
