@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-import warnings
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from functools import wraps
@@ -198,7 +197,8 @@ class Lock:
     async def release(self, n: int = 1) -> None:
         """Release the lock, or `n` permits of a semaphore. The next waiter in the lock's queue gets it.
 
-        A caller without a grant releases that of another one. If the lock is not held, a RuntimeWarning says so.
+        A caller without a grant releases that of another one. If the lock is not held, this raises RuntimeError, as
+        `threading.Lock` does. A semaphore raises ValueError, as `threading.BoundedSemaphore` does.
 
         If no node can be reached, the request is retried in the background. In any case the lock expires with its TTL,
         its session or its attempt.
@@ -208,8 +208,9 @@ class Lock:
         self._shared.source.check_loop()
         for _ in range(n):
             if (acquired := self._to_release()) is None:
-                warnings.warn(f"release of {self._what} has no effect: it is not held", RuntimeWarning, stacklevel=2)
-                return
+                options = self._shared.options
+                error = ValueError if options.kind == "semaphore" or options.permits > 1 else RuntimeError
+                raise error(f"cannot release {self._what}: it is not held")
             await self._end(acquired, acquired.hold.release())
 
     @_knows_caller

@@ -38,10 +38,7 @@ class Semaphore:
         return bool(self._lock.acquire(*args, **kwargs))
 
     def release(self, n: int = 1) -> None:
-        try:
-            self._lock.release(n)
-        except RuntimeWarning as warning:  # pytest raises warnings
-            raise ValueError(warning) from None
+        self._lock.release(n)
 
     def __enter__(self) -> None:
         self._lock.__enter__()

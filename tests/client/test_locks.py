@@ -206,13 +206,13 @@ async def test_a_lock_is_not_held_if_no_node_can_be_reached() -> None:
             await client.lock("db", wait="300ms").acquire()
 
 
-async def test_check_fails_before_acquire_and_a_second_release_only_warns(client: Client) -> None:
+async def test_check_fails_before_acquire_and_a_second_release_raises(client: Client) -> None:
     lock = client.lock("db")
     with pytest.raises(LeaseLost):
         lock.check()
     await lock.acquire()
     await lock.release()
-    with pytest.warns(RuntimeWarning, match="release of lock db has no effect: it is not held"):
+    with pytest.raises(RuntimeError, match="cannot release lock db: it is not held"):
         await lock.release()
     assert (lock.held, lock.lost) == (False, "")
 

@@ -177,7 +177,7 @@ async def test_a_former_holder_cannot_end_the_block_of_the_next_one(client: Clie
         await lock.release()
         working = asyncio.create_task(work())
         await until(lock.locked)
-    with pytest.warns(RuntimeWarning, match="is not held"):
+    with pytest.raises(RuntimeError, match="is not held"):
         await lock.release()
     assert len(tokens(site)) == 1
     leave.set()
