@@ -1,4 +1,4 @@
-"""Decides what happens if an option that takes one value is given several. Click alone takes the last, in silence."""
+"""Refuses several values for an option that takes one. Click alone takes the last, in silence."""
 
 from __future__ import annotations
 
@@ -8,31 +8,12 @@ from typing import Final
 
 import click
 
-#: Command -> its options that refuse a second value, because data is at stake. They say what runs, what guards it, or
-#: what is changed or copied, and the user may have meant both values. All other options warn, and take the last value:
-#: an alias, a wrapper or a unit may have given the first.
-_REFUSING: Final = {
-    "crontab import": "--host --namespace --owner",
-    "exec": "--script --shell",
-    "flow cancel": "--slot",
-    "flow retry": "--from --slot",
-    "job add": "--after --at --class --http-url --lock --no-retry-codes --queue --script --shell --where",
-    "job backfill": "--from --to",
-    "job export": "--namespace --owner --tag",
-    "queue cancel": "--key",
-    "queue put": "--group --key",
-    "queue reschedule": "--key",
-    "recover": "--backup-dir --confirm --data-dir",
-    "state put": "--if-revision",
-    "state rm": "--if-revision",
-    "state set": "--if-revision",
-    "token create": "--group --namespace --out",
-    "worker remove": "--group",
-}
+#: The flags of these commands are settings, where a later source overrides an earlier one, as in a unit's drop-in.
+_OVERRIDING: Final = (["node"], ["worker"], ["config", "show"])
 
 
 def check_repeated_options(root: click.Context, command: click.Command, words: Sequence[str]) -> None:
-    """Raise UsageError, or print a warning, if an option has different values. `words` begin with the command's name.
+    """Raise UsageError if an option has different values. `words` begin with the command's name.
 
     The global options, such as --output, are not checked: the last value overrides that of an alias.
     """
@@ -43,11 +24,9 @@ def check_repeated_options(root: click.Context, command: click.Command, words: S
         ctx = _context(ctx, command, names[-1])
     if (default := getattr(command, "default_command", None)) is not None:
         ctx = _context(root, default, words[0])
-    for flag, count in _repeated(ctx, args):
-        message = f"{flag} takes one value, but got {count}"  # without the values, which may be secret
-        if flag in _REFUSING.get(" ".join(names), "").split():
-            raise click.UsageError(f"{message}; give it once", ctx)
-        click.echo(f"warning: {message}; only the last one counts", err=True)
+    if names not in _OVERRIDING and (repeated := _repeated(ctx, args)):
+        flag, count = repeated[0]  # the values may be secret
+        raise click.UsageError(f"{flag} takes one value, but got {count}; give it once", ctx)
 
 
 def _context(parent: click.Context, command: click.Command, name: str) -> click.Context:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 import click
-import pytest
 
 from peercron.cli.cluster.run_worker import worker
 from peercron.cli.options import common
-from peercron.cli.repeated_options import _REFUSING, check_repeated_options
+from peercron.cli.repeated_options import check_repeated_options
 from peercron.cli.root import COMMANDS, cli
 from tests.cli.conftest import Shell
 
@@ -23,8 +23,8 @@ def commands(words: list[str], command: click.Command | None) -> Iterator[tuple[
         yield from commands([*words, name], each)
 
 
-def test_each_option_of_each_command_takes_all_values_or_objects(capsys: pytest.CaptureFixture[str]) -> None:
-    root, silent, refusing = click.Context(cli), set[str](), dict[str, set[str]]()
+def test_only_global_options_and_the_settings_of_a_daemon_take_the_last_value() -> None:
+    root, overriding = click.Context(cli), set[str]()
     for name in COMMANDS:
         first = cli.get_command(root, name)
         assert first is not None
@@ -32,17 +32,10 @@ def test_each_option_of_each_command_takes_all_values_or_objects(capsys: pytest.
             for param in command.params:
                 if not isinstance(param, click.Option) or param.is_flag or param.count or param.multiple:
                     continue
-                try:
+                with suppress(click.UsageError):
                     check_repeated_options(root, first, [*words, param.opts[0], "1", param.opts[-1], "2"])
-                except click.UsageError:
-                    refusing.setdefault(" ".join(words), set()).add(param.opts[-1])
-                else:
-                    if param.opts[-1] not in capsys.readouterr().err:
-                        silent.add(param.opts[-1])
-    assert silent <= GLOBAL
-    assert refusing == {name: set(flags.split()) for name, flags in _REFUSING.items()}
-    assert refusing.keys() >= {"job add", "job export", "job backfill", "worker remove", "queue put", "crontab import"}
-    assert not refusing.keys() & {"node", "worker", "run list"}
+                    overriding |= set() if param.opts[-1] in GLOBAL else {" ".join(words)}
+    assert overriding == {"node", "worker", "config show"}
 
 
 def test_a_change_with_two_values_for_one_option_is_refused(shell: Shell) -> None:
@@ -52,23 +45,15 @@ def test_a_change_with_two_values_for_one_option_is_refused(shell: Shell) -> Non
     assert not shell.node.state.jobs
 
 
-def test_a_later_setting_overrides_an_earlier_one_with_a_warning(shell: Shell) -> None:
-    result = shell("job", "add", "x", "--shell", "true", "--retry", "1", "--retry", "3")
-    assert (result.exit_code, "--retry takes one value" in result.stderr) == (0, True)
-    assert "max = 3" in shell.ok("job", "export")
-
-
 def test_equal_values_and_the_options_of_an_alias_are_accepted(shell: Shell) -> None:
     job = ("x", "--every", "1h", "--shell", "a", "--shell", "a")
     result = shell("-o", "wide", "job", "add", *job, "-o", "json", "--output", "name")
     assert (result.exit_code, result.stdout, result.stderr) == (0, "x\n", "")
 
 
-def test_a_command_that_only_reads_warns_and_takes_the_last_value(shell: Shell) -> None:
-    shell.ok("job", "add", "x", "--shell", "true", "--tag", "b")
-    result = shell("job", "list", "--tag", "a", "--tag", "b", "-o", "name")
-    assert (result.exit_code, result.stdout) == (0, "x\n")
-    assert "--tag takes one value" in result.stderr
+def test_a_filter_with_two_values_is_refused(shell: Shell) -> None:
+    result = shell("job", "list", "--tag", "a", "--tag", "b")
+    assert (result.exit_code, "--tag takes one value" in result.stderr) == (2, True)
 
 
 def test_the_options_of_a_program_under_a_lock_are_its_own() -> None:

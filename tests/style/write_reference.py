@@ -72,8 +72,8 @@ names. A flag overrides the environment, and the environment overrides the file.
 belongs to the variable `PEERCRON_DATA_DIR` and to the key `data_dir`. `PEERCRON_SECRET` can hold the secret itself, so
 that no file is needed. `peercron config show --origin` shows each value and where it comes from.
 
-A later flag overrides an earlier one, unless it takes a list. A node refuses an unknown key, and a variable whose name is
-nearly that of a setting, such as `PEERCRON_DATADIR`.
+A later flag overrides an earlier one, unless it takes a list. A node refuses an unknown key, and a variable whose name
+is nearly that of a setting, such as `PEERCRON_DATADIR`.
 """
 
 _HTTP = """\

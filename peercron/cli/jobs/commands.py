@@ -319,7 +319,7 @@ def _newest_in_history(options: Options, name: str) -> str:
 @job.command("run", cls=CommandWithParams)
 @named("name")
 @click.option("-f", "--follow", is_flag=True, help="Print the output of the run, and exit with its exit code.")
-@duration("--wait", help="With --follow: exit with 124 after this time; the run continues.  [default: no limit]")
+@duration("--wait", help="Like --follow, but exit with 124 after this time; the run continues.")
 @click.option(
     "--param",
     "params",
@@ -340,10 +340,8 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
 
     options = options_of()
     given = dict(name_and_value(text, "--param") for text in params)
-    if wait is not None and not follow:
-        click.echo("warning: --wait alone does not wait for the run; add --follow", err=True)
     row = options.call(api.RUN, api.RunBody({**given}), job_parameters(name))
-    return print_new_run(options, row, follow=follow, wait_s=wait)
+    return print_new_run(options, row, follow=follow or wait is not None, wait_s=wait)
 
 
 @job.command(

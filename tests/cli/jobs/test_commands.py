@@ -284,18 +284,13 @@ def test_following_a_skipped_run_fails_at_once_with_its_reason(shell: Shell) -> 
 
 # The alarm may interrupt the command while it opens a socket. The real process then exits, which closes it.
 @pytest.mark.filterwarnings("ignore:unclosed <socket:ResourceWarning")
-def test_follow_ends_with_exit_code_124_after_its_time_limit(shell: Shell) -> None:
+@pytest.mark.parametrize("flags", [["--follow"], []])
+def test_follow_ends_with_exit_code_124_after_its_time_limit(shell: Shell, flags: list[str]) -> None:
     shell.ok("job", "add", "a", "--shell", "true")
-    result = shell("job", "run", "a", "--follow", "--wait", "50ms")
+    result = shell("job", "run", "a", *flags, "--wait", "50ms")
     gc.collect()
     assert result.exit_code == 124
     assert f"peercron run logs -f {run_in(shell)}" in result.stderr
-
-
-def test_wait_without_follow_says_that_it_does_not_wait(shell: Shell) -> None:
-    shell.ok("job", "add", "a", "--shell", "true")
-    result = shell("job", "run", "a", "--wait", "1m")
-    assert (result.exit_code, "add --follow" in result.stderr) == (0, True)
 
 
 def test_logs_find_a_run_that_only_the_history_has(shell: Shell) -> None:
