@@ -113,7 +113,7 @@ def test_a_value_that_does_not_fit_its_key_is_refused(define, key, value):
 
 @in_both_forms
 def test_a_job_has_the_definition_that_a_file_gives_for_its_keys(define):
-    keys = {"queue": "work", "keep_result": 60, "env_file": "/srv/.env", "pool": "db", "priority": 3, "retry": 0}
+    keys = {"queue": "work", "keep_result": 60, "env_file": "/srv/.env", "pool": "db", "priority": 3, "retry": 2}
     stored = read_job(job_keys(define(**keys)) | {"class": "shop:work"})
     assert stored == read_job(keys | {"name": "work", "class": "shop:work"})
 

@@ -19,8 +19,9 @@ _VALUES: Final = rf"""
       (?P<value>(?:\d{{4}}-\d\d-\d\d\ (?=\d))?[+-]?(?:\d[\w.:+-]*+|inf|nan))(?=[ \t]*+(?:[,\]}}\#]|$))
     | [\w.+-]++"""
 _IN_BRACKETS: Final = lazy_pattern(_VALUES, re.MULTILINE | re.VERBOSE)
+#: A key takes a plain text along, which spares most lines a second token.
 _OUTSIDE: Final = lazy_pattern(
-    rf"""^[ \t]*+(?:(?P<header>\[(?:{_STRING}|[^\]])++\]++) | (?P<key>[\w-]++)) | {_VALUES}""",
+    rf"""^[ \t]*+(?:(?P<header>\[(?:{_STRING}|[^\]])++\]++) | (?P<key>[\w-]++)(?:\ =\ "[^"\\\n]++")?) | {_VALUES}""",
     re.MULTILINE | re.VERBOSE,
 )
 _PART_OF_HEADER: Final = lazy_pattern(rf"{_STRING}|[\w-]+", re.VERBOSE)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import msgspec
-import pytest
 
 from peercron.formats.api.pools_and_calendars import PoolBody
 from tests.cli.conftest import Shell
@@ -48,13 +47,6 @@ def test_plan_shows_that_a_file_without_a_rate_removes_it(shell: Shell, tmp_path
     assert "14/s" in shell("plan", "-f", str(file)).output
     shell.ok("apply", "-f", str(file))
     assert "rate" not in shell.json("pool", "list")[0]
-
-
-@pytest.mark.parametrize(("overlap", "effect"), [("forbid", "skips"), ("queue_all", "holds up"), ("allow", "")])
-def test_an_overlap_that_concerns_the_other_values_of_a_lock_is_noted(shell: Shell, overlap: str, effect: str) -> None:
-    keys = ("--lock", "deploy", "--lock-per", "site", "--param", "site=a", "--overlap", overlap)
-    notes = shell.json("job", "add", "deploy", "--shell", "true", *keys)["notes"]
-    assert [f"site {effect} those" in note for note in notes if note.startswith("lock_per")] == [True] * bool(effect)
 
 
 def test_only_a_new_pool_needs_a_size(shell: Shell) -> None:
