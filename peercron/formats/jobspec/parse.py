@@ -57,8 +57,6 @@ class JobSpec:
     definition: Definition
     paused: bool | None = None
     status: JobStatus | None = None
-    #: Sentences for `plan` about what the cluster will make of the job.
-    notes: tuple[str, ...] = ()
     #: The job's former keys.
     moved_from: tuple[str, ...] = ()
     #: Whether `lock` was written without a namespace.
@@ -190,7 +188,7 @@ def _read_keys(table: dict[str, object], *, path: str, owner: str = "", may_move
     if problems.found:
         raise ConfigError(problems.found)
     has_short_lock = bool(definition.lock) and definition.lock != job.lock
-    return JobSpec(definition, job.paused, status, moved_from=moved_from, has_short_lock=has_short_lock)
+    return JobSpec(definition, job.paused, status, moved_from, has_short_lock)
 
 
 def _check_effects(definition: Definition, add_problem: AddProblem) -> None:

@@ -24,12 +24,9 @@ def refuse_newer_keys(state: ClusterState, command: ApplyJobs) -> None:
 
 
 def spec_for_level(state: ClusterState, spec: JobSpec) -> JobSpec:
-    """Return the job as the cluster would store it now, with a note if that loses something."""
+    """Return the job as the cluster would store it now: `spec` itself, unless that loses something."""
     definition = definition_for_level(spec.definition, state.level)
-    if definition is spec.definition:
-        return spec
-    note = 'overlap: the cluster stores "forbid" only when all members run 0.8.0; apply the job again then'
-    return replace(spec, definition=definition, notes=(*spec.notes, note))
+    return spec if definition is spec.definition else replace(spec, definition=definition)
 
 
 def _newer_keys(command: ApplyJobs) -> Iterator[str]:

@@ -95,4 +95,5 @@ def test_an_edit_does_not_let_the_runs_of_a_stored_job_with_lock_per_overlap() -
     ],
 )
 def test_a_job_that_does_what_it_says_is_accepted(keys: dict[str, Any]) -> None:
-    assert read_job(JOB | keys).notes == ()
+    given = {key: value for key, value in keys.items() if key != "http" and value is not None}
+    assert given.items() <= render_job(read_job(JOB | keys).definition).items()

@@ -39,3 +39,14 @@ def test_the_keys_of_a_mode_are_refused_in_another_mode(key: str, value: object,
         read_job(PLAIN | {"mode": "turns", key: value})
     (problem,) = caught.value.problems
     assert (problem.path, problem.message) == (key, f'allowed only with mode = "{mode}"')
+
+
+@pytest.mark.parametrize("budget", [1, "5%"])
+def test_a_number_or_a_share_of_failures_is_read_and_rendered(budget: object) -> None:
+    table = PLAIN | {"mode": "parallel", "max_failures": budget}
+    assert render_job(read_job(table).definition) == table
+
+
+def test_a_share_above_the_whole_is_refused() -> None:
+    with pytest.raises(ConfigError, match="max_failures: must be a number"):
+        read_job(PLAIN | {"mode": "parallel", "max_failures": "101%"})
