@@ -87,7 +87,7 @@ def add_jobs(scene: Scene, total: int) -> None:
         for n in range(missing)
     ]
     for start in range(0, missing, 500):
-        scene.request("POST", "/v1/apply", {"jobs": jobs[start : start + 500]})
+        scene.request("POST", "/v1/apply?keep=1", {"jobs": jobs[start : start + 500]})
 
 
 async def first_rows_ms(page: Page, url: str, selector: str) -> float:

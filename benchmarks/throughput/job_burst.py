@@ -85,7 +85,8 @@ async def create_jobs(node: Node, jobs: int, kind: str, port: int, at: datetime,
             f"job-{n}": {"http": {"url": f"http://127.0.0.1:{port}/{n}"}} if kind == "http" else {"command": command}
             for n in names
         }
-        document = {"jobs": {name: task | {"at": at.isoformat()} for name, task in tasks.items()}}
+        keys = {"at": at.isoformat(), "owner": f"batch-{first}"}  # the owners tell equal tasks apart
+        document = {"jobs": {name: task | keys for name, task in tasks.items()}}
         status, body = await call_api(node.http, "POST", "/v1/apply", document, timeout=30.0)
         if status != 200:
             raise BenchmarkFailed(f"cannot create the jobs: {status} {body}")

@@ -46,7 +46,7 @@ async def create_jobs(node: Node, rate: int, kind: str, port: int) -> None:
             task = {"http": {"url": f"http://127.0.0.1:{port}/{n}"}} if kind == "http" else {"command": ["true"]}
             anchor = format_instant(n * 1_000 // rate)
             jobs[f"job-{n}"] = {**task, "every": "1s", "anchor": anchor, "overlap": "allow"}
-        status, body = await call_api(node.http, "POST", "/v1/apply", {"jobs": jobs}, timeout=30.0)
+        status, body = await call_api(node.http, "POST", "/v1/apply?keep=1", {"jobs": jobs}, timeout=30.0)
         if status != 200:
             raise BenchmarkFailed(f"cannot create the jobs: {status} {body}")
 

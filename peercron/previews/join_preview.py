@@ -19,16 +19,12 @@ from peercron.core.schedule.slots import depends_on_uid
 def notes_on_join(
     state: ClusterState, definition: Definition, planned: Mapping[str, Definition], now_ms: int
 ) -> Iterator[str]:
-    """Yield a note if the job will be a join. `planned`: the definitions that are applied together with it, by key."""
+    """Yield a note if the job will pair slots. `planned`: the definitions that are applied together with it, by key."""
     graph = _with_upstream_jobs(state, definition, planned) if len(definition.after) > 1 else None
     if graph is None or not is_join(graph, job_of(graph, definition.key)):
         return
     leading = rarest(scheduled_jobs(graph, definition.key), graph.calendars)
-    if definition.require is Require.ANY_SUCCEEDED:
-        yield "after: these jobs belong to different flows; the job runs after each success, and nothing is paired"
-    elif leading is None:
-        yield "after: none of these jobs has a schedule, so the job runs when each of them has ended since its last run"
-    else:
+    if leading is not None and definition.require is not Require.ANY_SUCCEEDED:
         yield from _notes_on_pairing(graph, definition, leading, now_ms)
 
 

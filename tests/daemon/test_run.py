@@ -10,7 +10,6 @@ from typing import Any, cast
 
 import pytest
 
-from peercron.core.cluster_state import ClusterState
 from peercron.daemon import run
 from peercron.daemon.run import _failure
 from peercron.errors import DataDirInUse, Expelled, NoLeader, OutcomeUnknown, Refused
@@ -106,15 +105,3 @@ async def test_a_seed_is_sent_until_its_outcome_is_known(tmp_path: Path, monkeyp
     api: Any = SimpleNamespace(settings=SimpleNamespace(seed=tmp_path / "jobs.toml"), propose=propose)
     await run._apply_seed(api)
     assert len(sent) == 4
-
-
-async def test_a_seed_logs_the_keys_that_have_no_effect(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    (path := tmp_path / "jobs.toml").write_text('[[jobs]]\nname = "a"\nshell = "true"\npool = "db"\n')
-
-    async def propose(*_: object) -> None:
-        pass
-
-    api: Any = SimpleNamespace(settings=SimpleNamespace(seed=path), propose=propose, state=ClusterState())
-    await run._apply_seed(api)
-    (note,) = [record.__dict__["note"] for record in caplog.records if record.msg == "seed_note"]
-    assert note.startswith(f"{path}: job a: pool: db does not exist")

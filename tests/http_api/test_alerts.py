@@ -16,15 +16,17 @@ from peercron.background.alerts.alert_sender import GATHER_MS, PAUSE_MS, RETRY_S
 from peercron.background.alerts.problem_watcher import ProblemWatcher
 from peercron.core.apply import apply
 from peercron.core.commands.cluster_pause import ResumeCluster
+from peercron.core.commands.jobs import PutJob
+from peercron.core.model.policies import Notify
 from peercron.core.model.runs import AttemptState
 from peercron.core.planner.planner import Planner
 from peercron.errors import Refused
-from tests.core.builders import done, finished, only_run
+from tests.core.builders import definition, done, finished, only_run
 from tests.http_api.conftest import Site
 
 
 async def fail(site: Site, name: str) -> None:
-    await site.put_job(name, notify={"to": ["ops"]})
+    await site.node.do(PutJob(definition(name, notify=Notify(to=("ops",)))))  # the channel may be missing
     run = await site.run_job(name)
     await site.node.start_attempt(run["id"])
     await site.node.finish_attempt(run["id"], "disk full\n", exit_code=1)
@@ -150,7 +152,7 @@ async def test_pagerduty_gets_many_notices_in_several_messages(
 
 async def test_the_doctor_names_a_channel_that_does_not_exist(site: Site) -> None:
     for name in ("a", "b"):
-        await site.put_job(name, notify={"to": ["oops"]})
+        await site.node.do(PutJob(definition(name, notify=Notify(to=("oops",)))))
     findings = (await site.get("/v1/doctor")).json["findings"]
     (missing,) = [finding for finding in findings if finding["check"] == "channel_missing"]
     assert missing["where"] == "channel oops"

@@ -27,16 +27,13 @@ def test_the_note_names_the_rarest_schedule_and_the_next_pair():
     ]
 
 
-@pytest.mark.parametrize(
-    ("definitions", "part"),
-    [
-        ((ORDERS, step("rates"), INVOICE), "a run of rates has no schedule"),
-        ((step("orders"), step("rates"), INVOICE), "none of these jobs has a schedule"),
-        ((ORDERS, RATES, replace(INVOICE, require=Require.ANY_SUCCEEDED)), "nothing is paired"),
-    ],
-)
-def test_the_note_says_which_other_rule_applies(definitions, part):
-    assert part in notes(*definitions)[-1]
+def test_a_note_says_how_a_job_without_a_schedule_is_paired():
+    assert "a run of rates has no schedule" in notes(ORDERS, step("rates"), INVOICE)[-1]
+
+
+def test_a_join_that_pairs_no_slots_gets_no_note():
+    assert notes(step("orders"), step("rates"), INVOICE) == []
+    assert notes(ORDERS, RATES, replace(INVOICE, require=Require.ANY_SUCCEEDED)) == []
 
 
 def test_the_next_pair_is_left_out_while_its_times_are_unknown():

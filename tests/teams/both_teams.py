@@ -36,15 +36,15 @@ def play_prune_by_both(t: Team) -> None:
         promise(answer.status == 409 and theirs in answer.text, "a prune spares a team without a file", answer.text)
 
 
-def play_notes_for_both(t: Team) -> None:
+def play_twins_for_both(t: Team) -> None:
     """The files of one team have not lost the jobs of the other, whether they have an owner or not."""
     for each in (t, t.other):
         each.succeeds(request("applyJobs", file_of(each.table(), each.table("-left"))))
     for owner in t.some(({}, {"owner": t.name})):
-        text = ask(
-            t, request("planJobs", file_of(t.table(), **owner)), of_both(t, t.dice.choice(("read", "jobs")))
-        ).text
-        promise(f"{t.key}-left" in text and t.other.key not in text, "a note stays in the team of its file", text)
+        sent = request("planJobs", file_of(t.table(), t.table("-new"), **owner), keep=0)
+        answer = ask(t, sent, of_both(t, t.dice.choice(("read", "jobs"))))
+        is_own = f"task of job {t.home}/" in answer.text and f"{t.other.home}/" not in answer.text
+        promise(is_own, "a refusal stays in the team of its file", answer.text)
 
 
 def play_hosts_for_both(t: Team) -> None:

@@ -84,24 +84,16 @@ def play_prune(t: Team) -> None:
 
 
 def play_absent_jobs(t: Team) -> None:
-    """All jobs have the same owners. A note names only what its reader may define, and links no job of another team."""
-    old, new = f"{t.name}-old", f"{t.name}-new"
-    theirs, annexed = t.other.job(owner=old), t.job(owner=old, namespace=t.annex)
-    left = t.job("-left", owner=old)
-    t.job("-taken", owner=old)
+    """All jobs have the same owner. A refusal names only the jobs that its reader may define."""
+    owner, caller = f"{t.name}-git", t.caller("jobs", "run")
+    theirs, annexed = t.other.job(owner=owner), t.job(owner=owner, namespace=t.annex)
+    left = t.job("-left", owner=owner)
+    for route in ("planJobs", "applyJobs"):
+        for table in (t.table("-twin"), t.table("-new", shell="date")):
+            text = t.is_refused(request(route, file_of(table, owner=owner), keep=0), caller).text
+            promise(left in text and theirs not in text and annexed not in text, "a refusal names the own jobs", text)
     large = [t.table(f"-{n}", shell=None, script="#" * 60_000) for n in range(10)]  # it enters the log in parts
-    for more in (large, []):
-        for route in ("planJobs", "applyJobs"):
-            file = file_of(t.table("-taken"), *more, owner=new)
-            text = t.succeeds(request(route, file), t.caller("jobs", "run"), once=f"{t.name}-{len(more)}").text
-            promise(left in text and theirs not in text and annexed not in text, "a note names the own jobs", text)
-    state = t.plays.both.state
-    linked = {key for key in (theirs, annexed, left) if state.jobs[state.job_uids[key]].linked_owners}
-    promise(linked == {left}, "a file links no job beyond its sender's scope", linked)
-    t.succeeds(request("applyJobs", file_of(owner=new, pools=[{"name": t.pool, "size": 50}]), take_over=1), ADMIN)
-    text = t.succeeds(request("planJobs", file_of(t.table("-taken", pool=t.pool), owner=new))).text
-    promise("stays in use" not in text, "a note names no pool that its reader cannot declare", text)
-    t.succeeds(request("applyJobs", file_of(pools=[{"name": t.pool, "size": 50}]), take_over=1), ADMIN)
+    t.succeeds(request("applyJobs", file_of(*large, owner=owner)), caller, once=t.name)
 
 
 def play_files(t: Team) -> None:

@@ -52,6 +52,8 @@ class Request:
 
 
 def request(route: str, body: Any = None, /, **parameters: Any) -> Request:
+    if route in ("planJobs", "applyJobs") and "prune" not in parameters:  # all jobs of the plays have one task
+        parameters.setdefault("keep", 1)
     return Request(route, parameters, body)
 
 

@@ -156,8 +156,6 @@ def create(
         print_record(options, row, (), name="name")
     if options.for_people:
         _explain(row, is_first=is_first)
-    for note in row.get("notes", ()):
-        print_line(f"note: {note}", err=True)
 
 
 def _print_token(options: Options, row: Row, secret: str) -> None:

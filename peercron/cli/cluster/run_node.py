@@ -81,7 +81,7 @@ def node(**flags: Any) -> int:
         settings = read()
     with import_module("peercron.daemon.python_gc").few_collections():
         if settings.seed is not None:
-            import_module("peercron.formats.jobspec.commands").seed_command(settings.seed)
+            import_module("peercron.daemon.seed").check_seed(settings.seed, settings.data_dir)
         import_module("peercron.system.telemetry.logging_setup").configure(settings)
         import_module("peercron.daemon.node_imports").import_node()
     run_node = import_module("peercron.daemon.run").run_node

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
 #: Even a busy node checks and applies jobs at this rate. A request's timeout grows by 1/JOBS_PER_SECOND s for each job.
 JOBS_PER_SECOND = 200
-#: The same for the scripts of these jobs, which a node searches for its notes.
+#: The same for the scripts of these jobs, which a node checks.
 SCRIPT_BYTES_PER_SECOND = 256 * 1024
 #: Actions that change something, and their signs in the output.
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
@@ -46,6 +47,9 @@ _files = click.option(
 )
 _prune = click.option(
     "--prune", is_flag=True, help="Also delete jobs that are in no file but have the `owner` of one of the files."
+)
+_keep = click.option(
+    "--keep", is_flag=True, help="Let the jobs that are in no file go on running, instead of refusing the files."
 )
 _take_over = click.option(
     "--take-over",
@@ -82,23 +86,32 @@ def located_problems(files: FileSet, options: Options) -> Iterator[None]:
         raise files.located(ConfigError([problem])) from None
 
 
-def plan_changes(options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False) -> Plan:
+def plan_changes(
+    options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False, keep: bool | None = None
+) -> Plan:
     """Return what applying a document would change. Its `changes` also has the calendars, pools and channels."""
     try:
-        answer: Plan = _send(options, routes.PLAN_JOBS, document, prune=prune, take_over=take_over)
+        answer: Plan = _send(options, routes.PLAN_JOBS, document, prune=prune, take_over=take_over, keep=keep)
     except OutcomeUnknown as error:
         raise Unreachable(f"{error.message.partition(';')[0]}; a plan changes nothing") from None
     return answer
 
 
-def apply_changes(options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False) -> Applied:
+def apply_changes(
+    options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False, keep: bool | None = None
+) -> Applied:
     """Apply a document, and return the response. Its `changes` lists the changes; `changed` counts changed jobs."""
-    answer: Applied = _send(options, routes.APPLY_JOBS, document, prune=prune, take_over=take_over)
+    answer: Applied = _send(options, routes.APPLY_JOBS, document, prune=prune, take_over=take_over, keep=keep)
     return answer
 
 
-def _send(options: Options, route: Route[Any], document: dict[str, Any], *, prune: bool, take_over: bool) -> Any:
-    """Send the file without importing the API, which would load the schema of jobs and slow every deployment."""
+def _send(
+    options: Options, route: Route[Any], document: dict[str, Any], *, prune: bool, take_over: bool, keep: bool | None
+) -> Any:
+    """Send the file without importing the API, which would load the schema of jobs and slow every deployment.
+
+    `keep` is None for a document that is no job file, such as an edited job. It keeps what it does not prune.
+    """
     from peercron.formats.jobspec.scripts import scripts_bytes
 
     jobs = document.get("jobs")
@@ -108,7 +121,13 @@ def _send(options: Options, route: Route[Any], document: dict[str, Any], *, prun
     with progress_line(f"{'planning' if is_plan else 'applying'} {counted(count, 'job')}"):
         connection, answer_s = options.connection(), count / JOBS_PER_SECOND
         answer_s += scripts_bytes(document) / SCRIPT_BYTES_PER_SECOND
-        answer = connection.ask(route, document, params=params, answer_s=answer_s, again=is_plan)
+        ask = partial(connection.ask, route, document, answer_s=answer_s, again=is_plan)
+        try:
+            answer = ask(params=params | ({"keep": 1} if keep or (keep is None and not prune) else {}))
+        except ConfigError as error:
+            if [each.path for each in error.problems] != ["query.keep"]:
+                raise
+            answer = ask(params=params)  # a node of 0.7.0 lacks the parameter, and always keeps
     others = [{"job": ""} | each for each in answer.get("resource_changes", ())]  # programs expect the key `job`
     return answer | {"changes": [*others, *answer["changes"]]}
 
@@ -116,20 +135,21 @@ def _send(options: Options, route: Route[Any], document: dict[str, Any], *, prun
 @click.command()
 @_files
 @_prune
+@_keep
 @_take_over
 @click.option("--dry-run", is_flag=True, help="Only show what would change.")
 @common()
-def apply(paths: tuple[str, ...], prune: bool, take_over: bool, dry_run: bool) -> None:
+def apply(paths: tuple[str, ...], prune: bool, keep: bool, take_over: bool, dry_run: bool) -> None:
     """Create or update all jobs of some files, as one change. If one of them is invalid, nothing changes."""
     options = options_of()
     files = open_files(paths, options)
     document = files.document_to_send(prune=prune)
     with located_problems(files, options):
         if dry_run:
-            planned = plan_changes(options, document, prune=prune, take_over=take_over)
+            planned = plan_changes(options, document, prune=prune, take_over=take_over, keep=keep)
             answer: Applied = {"changed": 0, "changes": planned["changes"], "notes": planned.get("notes", [])}
         else:
-            answer = apply_changes(options, document, prune=prune, take_over=take_over)
+            answer = apply_changes(options, document, prune=prune, take_over=take_over, keep=keep)
     print_changes(options, answer["changes"], answer.get("notes", ()))
     changed = _counts(answer["changes"], "to {}" if dry_run else "{}d")
     if answer.get("repeated"):
@@ -140,20 +160,21 @@ def apply(paths: tuple[str, ...], prune: bool, take_over: bool, dry_run: bool) -
 @click.command()
 @_files
 @_prune
+@_keep
 @_take_over
 @click.option("--detailed-exitcode", is_flag=True, help="Exit with 10 if `apply` would change something.")
 @common()
-def plan(paths: tuple[str, ...], prune: bool, take_over: bool, detailed_exitcode: bool) -> int:
+def plan(paths: tuple[str, ...], prune: bool, keep: bool, take_over: bool, detailed_exitcode: bool) -> int:
     """Show what `apply` would change. Changes nothing."""
     options = options_of()
     files = open_files(paths, options)
     document = files.document_to_send(prune=prune)
     with located_problems(files, options):
-        answer = plan_changes(options, document, prune=prune, take_over=take_over)
+        answer = plan_changes(options, document, prune=prune, take_over=take_over, keep=keep)
     print_changes(options, answer["changes"], answer.get("notes", ()))
     counts = _counts(answer["changes"], "to {}")
     command = "peercron apply" + "".join(f" -f {shlex.quote(path)}" for path in paths) + " --prune" * prune
-    command += " --take-over" * take_over
+    command += " --keep" * keep + " --take-over" * take_over
     print_message(options, f"plan: {counts}.   Apply with: {command}" if counts else "no change")
     return CHANGES if counts and detailed_exitcode else OK
 

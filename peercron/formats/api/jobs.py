@@ -105,7 +105,7 @@ class JobView(JobDefinition, JobDetails, PauseView, ChangeView):
     paused_until: when the job resumes automatically; missing unless the job is paused for a limited time
     pause_note: note about the pause; missing: there is none
     paused_by: who paused the job; missing: not known
-    notes: probable mistakes in the definition; present only in the response to a change of the job
+    notes: what the change does, and the hosts and secrets that the job lacks; only in the response to a change
     """
 
     name: str

@@ -54,7 +54,7 @@ class ExportedJobs(JobsFile):
 
 
 class Preview(TypedDict):
-    """The schedule of a new or changed job, and notes about probable mistakes."""
+    """The schedule of a new or changed job, and notes on what the change does."""
 
     in_words: NotRequired[str]
     next: NotRequired[list[str]]
@@ -100,7 +100,7 @@ class Change(Preview, Draft):
     in_words: the job's schedule in words; only the first 200 new or changed jobs have this and `next`
     next: times of the next runs, in the job's time zone
     next_timezone: the time zone of `next`; missing: the job has no cron schedule
-    notes: keys without effect and inherited defaults; in a change also probable mistakes, and how a join pairs runs
+    notes: what happens to its slots, runs and pause, how a join pairs runs, and the hosts and secrets that it lacks
     moved_from: in an update, the key that the job has had until now; missing: the job is not moved
     waiting_runs: number of runs that wait for a further attempt, and keep their old task and hosts; missing: none
     returns: in a creation, true if a deleted job comes back with its history; missing: the job is new
@@ -143,7 +143,7 @@ class Plan(TypedDict):
     """The changes that the file would make if it were applied.
 
     resource_changes: missing if the file has no calendar, pool or channel
-    notes: notes on the jobs that the file has had, and that stay without it; missing: none
+    notes: only from a node of 0.7.0, which names the jobs that the file lacks instead of refusing it
     """
 
     changes: list[Change]
@@ -157,7 +157,7 @@ class Applied(TypedDict):
     changed: number of jobs that changed
     resource_changes: missing if the file has no calendar, pool or channel
     repeated: present if an earlier try with this Idempotency-Key has made the changes, which are then not listed
-    notes: as in a plan; with `repeated` also the notes on the jobs, calendars, pools and channels of the file
+    notes: as in a plan
     """
 
     changed: Count
@@ -171,11 +171,13 @@ class PruneQuery(Query):
     """How a file is applied.
 
     prune: also delete jobs that have the file's `owner`, but are not in the file
+    keep: let the jobs that are not in the file go on running, instead of refusing the file; not with `prune`
     take_over: also replace what has another owner, and prune teams of which the file has no job
     """
 
     prune: bool = False
     take_over: bool = False
+    keep: bool = False
 
 
 def _zone(given: str) -> str:
@@ -188,6 +190,7 @@ class PlanQuery(PruneQuery):
     """How a file is planned.
 
     prune: also delete jobs that have the file's `owner`, but are not in the file
+    keep: let the jobs that are not in the file go on running, instead of refusing the file; not with `prune`
     take_over: also replace what has another owner, and prune teams of which the file has no job
     draft: the file is the draft of one job in an editor, which needs more details
     replaces: with `draft`: the job that is being edited; default: the draft is a new job

@@ -92,11 +92,9 @@ class TokenMade(TokenView):
 
     token: the token itself, which no later response contains; missing if the client created the token and sent only
         its digest
-    notes: the namespaces of its scopes that do not exist, or have no settings
     """
 
     token: NotRequired[Annotated[str, Meta(pattern=f"^{TOKEN_PATTERN}({PIN_PATTERN})?$")]]
-    notes: NotRequired[list[str]]
 
 
 class PersonalTokenMade(TokenMade):

@@ -33,7 +33,6 @@ async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
         is_file=command.is_file,
         take_over=command.take_over,
         prune_namespaces=command.prune_namespaces,
-        linked_owners=command.linked_owners,
         released=command.released,
     )
     return await commit(request, adopt)

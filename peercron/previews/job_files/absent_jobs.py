@@ -1,149 +1,131 @@
-"""Names the jobs and resources that the files of a change may have had, and that stay in the cluster without them."""
+"""Refuses job files that would leave a job running unasked: one that has left them, or that they have renamed."""
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Collection, Iterable, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
 
 from peercron.access.sight import sight_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.namespaces import Namespace
-from peercron.core.model.resources import NOUNS, DeclaredChannel, resource_key
-from peercron.core.names import short_name
-from peercron.core.queries.jobs.owners import former_owners, own_moves, owners_in_turn, pruned_owners
-from peercron.core.queries.jobs.resources import all_resources, resources_of
-from peercron.formats.jobspec.parse import JobsDocument
-from peercron.system.cooperative_iteration import iterate_cooperatively
-from peercron.units import counted
-
-#: A note names at most this many jobs of another owner.
-LINKED_JOBS_NAMED: Final = 500
-
-
-class Absent(NamedTuple):
-    notes: list[str]
-    #: As `ApplyJobs.released`.
-    released: tuple[tuple[str, str], ...]
+from peercron.core.model.one_off_jobs import is_one_off
+from peercron.core.model.task_kinds import without_script_name
+from peercron.core.names import CRONTAB_OWNER, short_name
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.owners import absent_teams, own_moves, pruned_owners
+from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.parse import JobsDocument, JobSpec
+from peercron.previews.job_files.revert_preview import owners_of_deleted_jobs
+from peercron.system.cooperative_iteration import filter_cooperatively, iterate_cooperatively
+from peercron.views.name_lists import first_names
 
 
-async def absent_jobs(
-    state: ClusterState,
-    jobs: Sequence[Job],
-    document: JobsDocument,
-    command: ApplyJobs,
-    *,
-    owners: set[str],
-    before: set[str],
-    elsewhere: Collection[str] = (),
-) -> Absent:
-    """Return what stays without a file. `jobs`: those with an owner or a file. See `job_file_owners` for the owners.
+async def refuse_absent_jobs(
+    state: ClusterState, document: JobsDocument, command: ApplyJobs, now_ms: int, *, keep: bool
+) -> None:
+    """Raise ConfigError unless the files say what becomes of the jobs that they lack. `state` is the sender's view."""
+    whole, allowed = sight_of(state).state, command.prune_namespaces
+    moved = {old for old, _ in own_moves(whole, command, {each.key: each for each in command.definitions})}
+    listed = {spec.key for spec in document.specs} | moved
 
-    `elsewhere`: the teams in which the files have no job. There, only the jobs of the files' named owners count.
-    """
-    wanted, pruned, ours = {each.key: each for each in command.definitions}, pruned_owners(command), owners | before
-    moves = own_moves(sight_of(state).state, command, wanted)
-    listed = {spec.key for spec in document.specs}.union(old for old, _ in moves)
-    releasing = pruned | ({""} & owners if wanted else set())  # without --prune, some files of an owner may be missing
-    left, given, deleted = dict[str, list[str]](), dict[str, list[str]](), list[Job]()
-    released, staying, with_jobs = list[tuple[str, str]](), list(wanted.values()), set[str]()
-    async for job in iterate_cooperatively(jobs):
-        if job.key in listed:
-            continue
-        if (owner := job.definition.owner) in pruned:
-            deleted.append(job)
-            continue
-        staying.append(job.definition)
-        if job.definition.namespace in elsewhere and not (owner and owner in owners):
-            continue
-        with_jobs.add(owner)
-        formers = former_owners(state, job) & ours if job.revision_number > 1 else set()
-        released += [(job.key, former) for former in sorted(formers & releasing)]
-        if owner in ours or not ours.isdisjoint(job.linked_owners):
-            left.setdefault(owner, []).append(job.key)
-        elif formers:
-            given.setdefault(owner, []).append(job.key)
-    notes = [
-        _note_on_own(left[owner], owner, document, owners) if owner in owners else _note_on_linked(left[owner], owner)
-        for owner in sorted(left)
-    ]
-    notes += [_note_on_given(given[owner], owner, is_final=bool(pruned) or "" in owners) for owner in sorted(given)]
-    notes += await _notes_on_deleted(state, deleted, with_jobs - owners, owners)
-    notes += await _notes_on_resources(state, document, owners - {""}, staying)
-    return Absent(notes, tuple(released))
+    def is_absent(job: Job) -> bool:
+        is_allowed = allowed is None or job.definition.namespace in allowed
+        return is_allowed and job.key not in listed and not is_one_off(job.definition)
+
+    absent = await filter_cooperatively(is_absent, state.jobs.values())
+    new = {
+        f"jobs[{number}]": spec
+        async for number, spec in iterate_cooperatively(enumerate(document.specs))
+        if not any(key in state.job_uids for key in (spec.key, *moved.intersection(spec.moved_from)))
+    }
+    problems = await _failed_renames(whole, new, absent, now_ms) if new else []
+    if not (problems or keep):
+        problems = await _twins(whole, command, new, absent) or await _left_jobs(document, command, absent)
+    if problems:
+        raise ConfigError(problems)
 
 
-def _note_on_own(keys: Sequence[str], owner: str, document: JobsDocument, owners: Collection[str]) -> str:
-    """Name the jobs that have an owner of the files. --prune is refused for a team of which they have no job."""
-    namespaces = {"default"}.union(spec.definition.namespace for spec in document.specs)
-    can_prune = "" not in owners and owner in (document.owner, *document.more_owners)
-    can_prune = can_prune and all(key.partition("/")[0] in namespaces for key in keys)
-    names = _names(keys)
-    command = f"`peercron job rm {shlex.join(names)}`" + " or --prune" * can_prune
-    subject = f"{counted(len(names), 'job') if names[1:] else f'job {names[0]}'} {_whose(owner)}"
-    are, stay, them = ("are", "stay", "them") if names[1:] else ("is", "stays", "it")
-    fact = f"{are} in none of these files, and {stay}"
-    otherwise = "" if owner else "; otherwise give each file its own `owner`"
-    return f"{subject} {fact}; if no other file has {them}, {command} deletes {them}{otherwise}"
-
-
-def _note_on_linked(keys: Sequence[str], owner: str) -> str:
-    """Name the jobs of another owner. They may be another repository's, so there is no command to paste."""
-    names, others = _names(keys), f"{owner} has files of its own" if owner else "another file has them"
-    more = f" and {len(names) - LINKED_JOBS_NAMED:,} more" if len(names) > LINKED_JOBS_NAMED else ""
-    return (
-        f"these files may have had jobs {_whose(owner)}, which stay: {', '.join(names[:LINKED_JOBS_NAMED])}{more}; "
-        f"if {others}, there is nothing to do; otherwise delete them with `job rm`"
-    )
-
-
-def _note_on_given(keys: Sequence[str], owner: str, *, is_final: bool) -> str:
-    names, whose = ", ".join(_names(keys)), f"with the owner {owner}" if owner else "without an owner"
-    fact = f"jobs {names} have left these files, and run" if keys[1:] else f"job {names} has left these files, and runs"
-    return f"{fact} on {whose}" + ("" if is_final else "; an apply with --prune ends this note")
-
-
-async def _notes_on_deleted(
-    state: ClusterState, deleted: Sequence[Job], with_jobs: Collection[str], owners: Collection[str]
-) -> list[str]:
-    """Warn of the pruned jobs that the owner before the present one may still have in its files."""
-    shared = dict[str, list[str]]()
-    async for job in iterate_cooperatively(deleted):
-        *earlier, owner = owners_in_turn(state, job)
-        if not earlier or (other := earlier[-1]) in ("", *owners):
-            continue
-        if other in former_owners(state, job) and (owner in earlier or other in with_jobs):
-            shared.setdefault(other, []).append(job.key)
+async def _left_jobs(document: JobsDocument, command: ApplyJobs, absent: Sequence[Job]) -> list[Problem]:
+    """Return a problem for each owner of the files that has further jobs, unless they are pruned."""
+    owners, left = {document.owner, *document.more_owners} - {"", *pruned_owners(command)}, dict[str, list[str]]()
+    for job in await filter_cooperatively(lambda job: job.definition.owner in owners, absent):
+        left.setdefault(job.definition.owner, []).append(short_name(job.key))
+    mend = "add --prune to delete, or --keep to go on running (HTTP: ?prune=1, ?keep=1); a renamed job needs moved_from"
     return [
-        f"--prune deletes {', '.join(_names(keys))}, although the files of the owner {other} may still have "
-        f"{'them' if keys[1:] else 'it'}; to keep the history, first apply those files with --take-over; "
-        "if this is applied already, revert it before that"
-        for other, keys in sorted(shared.items())
+        Problem("owner", f"{owner} has jobs that are in none of these files: {first_names(names)}; {mend}")
+        for owner, names in sorted(left.items())
     ]
 
 
-def _names(keys: Sequence[str]) -> list[str]:
-    return [short_name(key) for key in sorted(keys)]
+async def _twins(
+    state: ClusterState, command: ApplyJobs, new: Mapping[str, JobSpec], absent: Sequence[Job]
+) -> list[Problem]:
+    """Return a problem for each new job that has the task of a job which stays.
+
+    For a job with an owner, only some jobs count: those of the files' owners, also of the owners that the files had
+    until now, and the same line of an imported crontab.
+    """
+    owners, pruned, elsewhere = set[str](), pruned_owners(command), absent_teams(state, command)
+    async for definition in iterate_cooperatively(command.definitions if new else ()):
+        uid = state.job_uids.get(definition.key, "") if not command.take_over else ""
+        owners.update([definition.owner, *([state.jobs[uid].definition.owner] if uid else [])])
+    of_anybody, of_owners, imported, problems = dict[object, Job](), dict[object, Job](), dict[object, Job](), []
+    async for job in iterate_cooperatively(absent if new else ()):
+        if (old := job.definition).owner not in pruned and old.namespace not in elsewhere:
+            for table in (of_anybody, of_owners) if old.owner in owners else (of_anybody,):
+                table.setdefault(_task_of(old), job)
+            if old.owner.startswith(CRONTAB_OWNER):
+                imported[old.task, old.trigger, old.nodes, old.workers] = job
+    async for path, spec in iterate_cooperatively(new.items() if of_anybody else ()):
+        now = spec.definition
+        twin = (of_owners if now.owner else of_anybody).get(_task_of(now))
+        if twin is None and not now.owner.startswith(CRONTAB_OWNER):
+            twin = imported.get((now.task, now.trigger, now.nodes, now.workers))
+        if twin is not None:
+            name, owner = short_name(twin.key), twin.definition.owner
+            is_movable = owner in ("", now.owner)
+            rename = f"add {_moved_from(twin, spec)}" if is_movable else f"{_first_take(twin.key)}, then add moved_from"
+            fact = f"the new job has the task of job {name}, which is in none of these files, so both would run"
+            mend = f"to rename that job, {rename}; for two jobs, add --keep (HTTP: ?keep=1)"
+            problems.append(Problem(f"{path}.name", f"{fact}; {mend}"))
+    return problems
 
 
-def _whose(owner: str) -> str:
-    return f"of the owner {owner}" if owner else "without an owner"
+async def _failed_renames(
+    state: ClusterState, new: Mapping[str, JobSpec], absent: Sequence[Job], now_ms: int
+) -> list[Problem]:
+    """Return a problem for each new job that `job move` has renamed, or whose `moved_from` cannot move its job."""
+    deleted, formerly, problems = owners_of_deleted_jobs(state, now_ms), dict[str, Job](), []
+    async for job in iterate_cooperatively(absent):
+        formerly |= {each.definition.key: job for each in state.revisions.get(job.uid, ())}
+    async for path, spec in iterate_cooperatively(new.items()):
+        now, moved = spec.definition, formerly.get(spec.key)
+        if moved is not None and (moved.definition.owner, moved.definition.task) == (now.owner, now.task):
+            mend = f"write that name here, or add {_moved_from(moved, spec)} to move it back; for two jobs, list both"
+            problems.append(Problem(f"{path}.name", f"this job was moved to {short_name(moved.key)}; {mend}"))
+        if spec.moved_from and returning_job(state, now, now_ms) is None:
+            problems += [Problem(f"{path}.moved_from", text) for text in _unmoved(state, spec, deleted)]
+    return problems
 
 
-async def _notes_on_resources(
-    state: ClusterState, document: JobsDocument, owners: Collection[str], staying: Iterable[Definition]
-) -> list[str]:
-    """Return a note for each resource of these owners that is in no file, but still has an effect."""
-    declared = {(type(each), each.name) for each in document.resources} | document.if_missing
-    owned = [each for each in all_resources(state) if each.owner in owners and sight_of(state).owns(each)]
-    absent, notes = [each for each in owned if (type(each), each.name) not in declared], list[str]()
-    used = {each async for job in iterate_cooperatively(staying if absent else ()) for each in resources_of(job)}
-    for each in absent:
-        works_alone = isinstance(each, Namespace) or (isinstance(each, DeclaredChannel) and each.cluster)
-        if works_alone or (type(each), each.name) in used:
-            fact = f"{resource_key(type(each), each.name)} of the owner {each.owner} is in none of these files"
-            command = f"peercron {NOUNS[type(each)]} rm {shlex.quote(each.name)}"
-            notes.append(f"{fact}, and stays in use; declare it again, or end its use and enter `{command}`")
-    return notes
+def _unmoved(state: ClusterState, spec: JobSpec, deleted: Mapping[str, str]) -> Iterator[str]:
+    for key in spec.moved_from:
+        name, otherwise = short_name(key), "for a new job, remove the key"
+        if key in state.job_uids:
+            owner = state.jobs[state.job_uids[key]].definition.owner
+            yield f"job {name} belongs to the owner {owner}; to move it, {_first_take(key)}; {otherwise}"
+        elif deleted.get(key) == spec.definition.owner:
+            yield f"job {name} is deleted; to get its history, first apply the job as {name} again; {otherwise}"
+
+
+def _first_take(key: str) -> str:
+    return f"first apply the job as {short_name(key)}, with only its owner changed"
+
+
+def _moved_from(job: Job, spec: JobSpec) -> str:
+    return f'moved_from = "{job.key.removeprefix(spec.definition.namespace + "/")}"'
+
+
+def _task_of(definition: Definition) -> object:
+    """Return what the job does. Its default params count, as for the return of a deleted job."""
+    return without_script_name(definition.task), definition.params

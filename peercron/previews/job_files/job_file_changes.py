@@ -1,9 +1,8 @@
-"""Says how a job file changes each job, with the notes that `plan` and `apply` give."""
+"""Says how a job file changes each job, and refuses the jobs that cannot work."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import Final
+from collections.abc import Iterator
 
 from peercron.access.visible_state import visible_state
 from peercron.core.apply.jobs.job_moves import due_moves
@@ -12,8 +11,6 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Job
-from peercron.core.model.triggers import AtTrigger
-from peercron.core.names import short_name
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.owners import own_moves
 from peercron.core.queries.jobs.revisions import waiting_on_own_revision
@@ -25,44 +22,24 @@ from peercron.formats.jobspec.parse import JobsDocument, JobSpec
 from peercron.formats.jobspec.render import render_job
 from peercron.formats.jobspec.statuses import render_status
 from peercron.previews.authors import Author
-from peercron.previews.inheritance_preview import Inheritance
-from peercron.previews.job_files.job_file_resources import (
-    PlannedResources,
-)
-from peercron.previews.job_files.rename_preview import probable_renames
-from peercron.previews.job_files.revert_preview import deletion, notes_on_file_job, owners_of_deleted_jobs
-from peercron.previews.job_preview import (
-    PREVIEWS_MAX,
-    has_slots_to_search,
-    notes_on_change,
-    notes_on_obstacles,
-    schedule_view,
-)
-from peercron.previews.job_users import notes_on_user
+from peercron.previews.job_files.job_file_resources import PlannedResources
+from peercron.previews.job_files.revert_preview import deletion, notes_on_file_job
+from peercron.previews.job_preview import PREVIEWS_MAX, preview
+from peercron.previews.unworkable_jobs import problems_of_job
 from peercron.system.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.units import counted
 
-#: The slots of at most this many jobs of a file are searched for notes. One search may take 15 ms, and clients wait.
-SEARCHES_MAX: Final = 200
 
-
-def _pruned_owners(document: JobsDocument, prune: bool) -> set[str]:
-    return {document.owner, *document.more_owners} if prune else set()
-
-
-async def _notes_on_renames(
-    state: ClusterState, document: JobsDocument, changes: list[api.Change], prune: bool
-) -> dict[str, str]:
-    """Return a note for each new job that is probably a renamed one. Raises ConfigError if the file predates a move."""
-    created = {change["job"] for change in changes if change["action"] == "create"}
-    new = {spec.key: spec.definition for spec in document.specs if spec.key in created}
-    kept = {key for spec in document.specs for key in (spec.key, *spec.moved_from)}
-    steps = probable_renames(state, new, kept, _pruned_owners(document, prune))
-    renames = [each async for each in iterate_cooperatively(steps) if each is not None]
-    if outdated := {each.key: each.text for each in renames if each.is_outdated}:
-        keys = enumerate(spec.key for spec in document.specs)
-        raise ConfigError([Problem(f"jobs[{n}].name", outdated[key]) for n, key in keys if key in outdated])
-    return {each.key: each.text for each in renames}
+async def refuse_unworkable_jobs(author: Author, state: ClusterState, document: JobsDocument) -> None:
+    """Raise ConfigError if a new or changed job cannot work. A problem of many jobs is named once."""
+    seen, node, now_ms = _SeenState(author, state, document), author.node.status(), author.clock.wall_ms()
+    found = dict[str, Problem]()
+    async for number, spec in iterate_cooperatively(enumerate(document.specs)):
+        present = next(filter(None, (find(state, key) for key in (spec.key, *spec.moved_from))), None)
+        for each in problems_of_job(seen.now(), spec, present, node, now_ms):
+            found.setdefault(each.message, Problem(f"jobs[{number}].{each.path}", each.message))
+    if found:
+        raise ConfigError(found.values())
 
 
 async def job_changes(
@@ -73,39 +50,27 @@ async def job_changes(
     command: ApplyJobs,
     job_notes: dict[str, str],
 ) -> list[api.Change]:
-    """Return how the file changes each job. An unchanged job gets only the notes on keys that have no effect."""
+    """Return how the file changes each job. The first PREVIEWS_MAX new or changed jobs get their preview."""
     specs, now_ms = {spec.key: spec for spec in document.specs}, author.clock.wall_ms()
     planned = {key: spec.definition for key, spec in specs.items()}
     former_keys = {new: old for old, new in due_moves(state, own_moves(state, command, planned), specs).items()}
     changes = await list_cooperatively(
         _differences(author, state, specs, former_keys, owned, now_ms, is_file=command.is_file)
     )
-    renames = await _notes_on_renames(author.visible_state, document, changes, command.prune_owner is not None)
-    changed = [change for change in changes if change["action"] in ("create", "update")]
-    seen = _SeenState(author, state, document)
-    await _preview_changes(state, seen, specs, changed, now_ms)
-    async for change in iterate_cooperatively(each for each in changes if each["action"] == "unchanged"):
-        _add_notes(change, notes_on_obstacles(seen.now(), planned[change["job"]], now_ms))
-    await _note_defaults(author, state, document, changes)
-    node = author.node.status()
+    seen, previews = _SeenState(author, state, document), 0
     async for change in iterate_cooperatively(each for each in changes if each["action"] != "delete"):
-        is_changed = change["action"] != "unchanged"
-        _add_notes(change, notes_on_user(planned[change["job"]], node, only_known=not is_changed))
-        if is_changed:
-            note_waiting_runs(state, find(state, change["job"]), specs[change["job"]], change)
-    former_owners = owners_of_deleted_jobs(state, now_ms)
-    async for change in iterate_cooperatively(changes):
-        spec = specs.get(change["job"])
-        if note := job_notes.get(change["job"]):
-            _add_notes(change, [note])
-        if (
-            spec is not None
-            and command.is_file
-            and (notes := list(notes_on_file_job(state, spec, change, former_owners, now_ms)))
-        ):
-            change["notes"] = [*notes, *change.get("notes", ())]
-        if change["job"] in renames:
-            _add_notes(change, [renames[change["job"]]])
+        spec = specs[change["job"]]
+        if change["action"] != "unchanged":
+            job = find(state, change.get("moved_from", spec.key))
+            if (previews := previews + 1) <= PREVIEWS_MAX:
+                deleted = returning_job(state, spec.definition, now_ms)
+                uid = job.uid if job is not None else deleted.job.uid if deleted is not None else ""
+                previewed: api.Preview = change
+                previewed.update(preview(seen.now(), spec.definition, now_ms, uid, planned=planned))
+            note_waiting_runs(state, job, spec, change)
+        first, last = notes_on_file_job(state, spec, change, now_ms), filter(None, [job_notes.get(spec.key)])
+        if notes := [*first, *change.get("notes", ()), *last]:
+            change["notes"] = notes
     return changes
 
 
@@ -122,81 +87,6 @@ class _SeenState:
             self._index = self._state.index
             self._seen = visible_state(self._resources.added_to(self._state), self._rights)
         return self._seen
-
-
-async def _preview_changes(
-    state: ClusterState, seen: _SeenState, specs: dict[str, JobSpec], changed: list[api.Change], now_ms: int
-) -> None:
-    """Add the notes on the definitions of new and changed jobs. The first PREVIEWS_MAX also get their schedule."""
-    planned, searches, unexamined = {key: spec.definition for key, spec in specs.items()}, 0, list[api.Change]()
-    async for place, change in iterate_cooperatively(enumerate(changed)):
-        spec = specs[change["job"]]
-        uid = state.job_uids.get(change.get("moved_from", spec.key), "")
-        if not uid and (deleted := returning_job(state, spec.definition, now_ms)) is not None:
-            uid = deleted.job.uid
-        if place < PREVIEWS_MAX:
-            previewed: api.Preview = change
-            previewed.update(schedule_view(seen.now(), spec.definition, now_ms, uid))
-        needs_search = has_slots_to_search(state, spec.definition, uid)
-        searches += needs_search
-        if is_unexamined := needs_search and searches > SEARCHES_MAX:
-            unexamined.append(change)
-        new = not uid and _may_run_late(spec)
-        notes = notes_on_change(
-            seen.now(), spec.definition, now_ms, uid, new=new, planned=planned, searches_slots=not is_unexamined
-        )
-        _add_notes(change, notes)
-    if unexamined:
-        later = f" and of {counted(len(unexamined) - 1, 'later one')}" if unexamined[1:] else ""
-        why = f"one change checks `expect.success`, joins and edited schedules for {SEARCHES_MAX} jobs"
-        _add_notes(unexamined[0], [f"the slots of this job{later} were not examined: {why}"])
-
-
-def _add_notes(change: api.Change, notes: Iterable[str]) -> None:
-    if added := list(notes):
-        change["notes"] = [*change.get("notes", ()), *added]
-
-
-async def _note_defaults(
-    author: Author, state: ClusterState, document: JobsDocument, changes: list[api.Change]
-) -> None:
-    """Add the notes on inherited params. Unchanged jobs get them too."""
-    planned = {spec.key: spec.definition for spec in document.specs}
-    inheritance = Inheritance(visible_state(state, author.rights), planned)
-    async for change in iterate_cooperatively(each for each in changes if each["job"] in planned):
-        _add_notes(change, inheritance.notes(planned[change["job"]]))
-
-
-async def notes_of_lost_answer(
-    author: Author,
-    state: ClusterState,
-    document: JobsDocument,
-    changes: list[api.Change],
-    of_resources: list[api.ResourceChange],
-) -> list[str]:
-    """Return the notes for a repeated `apply`, which lists no changes. Each begins with the name of its subject.
-
-    The first try may have changed any job, so each one gets the notes of a changed job.
-    """
-    planned, now_ms = {spec.key: spec.definition for spec in document.specs}, author.clock.wall_ms()
-    found = [f"{each['kind']} {each['name']}: {note}" for each in of_resources for note in each.get("notes", ())]
-    seen = _SeenState(author, state, document)
-    async for change in iterate_cooperatively(changes):
-        key, notes = change["job"], change.get("notes", [])
-        if change["action"] == "unchanged":
-            more = notes_on_change(
-                seen.now(), planned[key], now_ms, "", new=False, planned=planned, searches_slots=False
-            )
-            notes = [*more, *notes]
-        found += [f"{short_name(key)}: {note}" for note in dict.fromkeys(notes)]
-    return found
-
-
-def _may_run_late(spec: JobSpec) -> bool:
-    """Return whether a new job may still run a past slot: False if its only slot is done, or lies in a pause."""
-    status, trigger = spec.status or JobStatus(), spec.definition.trigger
-    is_paused = status.pause is not None and isinstance(trigger, AtTrigger) and trigger.at_ms <= status.pause.end_ms
-    return not (status.is_done or is_paused)
 
 
 def note_waiting_runs(state: ClusterState, job: Job | None, spec: JobSpec, change: api.Change) -> None:

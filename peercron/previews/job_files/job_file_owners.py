@@ -10,10 +10,7 @@ from peercron.access.sight import sight_of
 from peercron.core import row_copies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
-from peercron.core.limits import LINKED_OWNERS_MAX, PRUNED_OWNERS_MAX
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.names import CRONTAB_OWNER, IMPORT_OWNER
-from peercron.core.queries.jobs.application_jobs import is_application_job
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.owners import (
     absent_teams,
@@ -23,14 +20,12 @@ from peercron.core.queries.jobs.owners import (
     is_from_file,
     owned_since,
     owner_conflicts,
-    owners_in_turn,
+    pruned_owners,
 )
 from peercron.core.reasons import words
 from peercron.errors import Refused
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec
 from peercron.previews.authors import Author
-from peercron.previews.job_files.absent_jobs import absent_jobs
-from peercron.previews.job_files.rename_preview import without_names
 from peercron.system.cooperative_iteration import filter_cooperatively, iterate_cooperatively, list_cooperatively
 
 #: One command releases at most this many jobs. The next ones release the others.
@@ -40,8 +35,6 @@ RELEASED_JOBS_MAX: Final = 1_000
 class FittedFile(NamedTuple):
     document: JobsDocument
     command: ApplyJobs
-    #: The notes on what is not in the file.
-    notes: list[str]
     #: The notes on the owners of the file's jobs, by key.
     job_notes: dict[str, str]
 
@@ -57,11 +50,8 @@ async def fitted_to_owners(author: Author, document: JobsDocument, command: Appl
 
     jobs = await filter_cooperatively(may_have_file, state.jobs.values())
     found = Handovers({}, {})
-    if command.is_file and not command.take_over:
+    if not command.take_over:
         found = await earlier_handovers(state, jobs, document.specs, owners, author.clock.wall_ms())
-    elsewhere = absent_teams(author.node.state, command)
-    near = await filter_cooperatively(lambda job: job.definition.namespace not in elsewhere, jobs)
-    before = await owners_until_now(state, near, document, owners, found.staying)
     # Check for conflicts before the jobs that stay with another owner are taken out of the file. The file might have no
     # jobs afterwards, and a file without jobs may edit any resource.
     if found.staying:
@@ -71,13 +61,10 @@ async def fitted_to_owners(author: Author, document: JobsDocument, command: Appl
     if found.staying:
         specs = await list_cooperatively(_with_owner(spec, found.staying.get(spec.key)) for spec in document.specs)
         document, command = replace(document, specs=tuple(specs)), _without_jobs(command, found.staying)
-    absent = await absent_jobs(state, jobs, document, command, owners=owners, before=before, elsewhere=elsewhere)
-    if command.is_file:
-        links = await next_links(near, document, owners, before)
-        command = row_copies.replace(command, linked_owners=links, released=absent.released[:RELEASED_JOBS_MAX])
+    command = row_copies.replace(command, released=await _released(state, jobs, document, command))
     job_notes = {key: note_on_staying(owner) for key, owner in found.staying.items()}
     job_notes |= {key: note_on_revert(owner) for key, owner in found.reverted.items()}
-    return FittedFile(document, command, absent.notes, job_notes)
+    return FittedFile(document, command, job_notes)
 
 
 def _with_owner(spec: JobSpec, owner: str | None) -> JobSpec:
@@ -163,69 +150,21 @@ def note_on_revert(owner: str) -> str:
     )
 
 
-# Decides which other owners the files of a change may have had, so that `apply` names the jobs of those too.
-#
-# The cluster knows files by their owner. Files without one count as those of the owner "". The jobs of another owner
-# get a link to the files if these take a job from that owner, or are applied together with its files. The link lasts
-# until that owner applies files of its own.
-
-#: Pairs of (owner, the `Job.linked_owners` of its jobs).
-Links = tuple[tuple[str, tuple[str, ...]], ...]
-
-
 def owners_of_files(document: JobsDocument) -> set[str]:
     owners = {spec.definition.owner for spec in document.specs}.union(document.more_owners)
     return owners | {document.owner} if document.owner or not owners else owners
 
 
-def can_be_linked(job: Job) -> bool:
-    """Return False for a job of Python code or of a crontab. Its owner is no former name of any files."""
-    return not (is_application_job(job) or job.definition.owner.startswith((IMPORT_OWNER, CRONTAB_OWNER)))
-
-
-async def owners_until_now(
-    state: ClusterState, jobs: Sequence[Job], document: JobsDocument, owners: set[str], staying: Collection[str]
-) -> set[str]:
-    """Return the other owners that the files may have had before this commit.
-
-    `jobs`: those that have an owner or a file. `staying`: the keys of the files' jobs that stay with another owner.
-    """
-    jobs = await filter_cooperatively(can_be_linked, jobs)
-    listed, oldest, stays_since = {spec.key for spec in document.specs}, dict[str, int](), dict[str, int]()
-    found, present, earlier = set[str](), set[str](), set[str]()
-    async for job in iterate_cooperatively(jobs):
-        present.add(owner := job.definition.owner)
-        if staying and job.key in listed:
-            earlier.update(owners_in_turn(state, job)[:-1])
-        if job.key in listed and job.key not in staying:
-            found.add(owner)
-        elif staying:
-            since = owned_since(state, job)
-            for table in (oldest, stays_since) if job.key in staying else (oldest,):
-                table[owner] = min(since, table.get(owner, since))
-    # Some jobs of the files stay with another owner. That owner may be the name that a reverted commit gave to these
-    # files, if the staying jobs are among its oldest, or if it has owned one of the files' jobs before.
-    found.update(owner for owner, since in stays_since.items() if since == oldest[owner] or owner in earlier)
-    # A commit may rename both a job and its owner. With `moved_from`, that has a note of its own.
-    new = (spec for spec in document.specs if spec.definition.owner not in present and not spec.moved_from)
-    alike = {without_names(spec.definition) async for spec in iterate_cooperatively(new if jobs else ())}
-    tasks = {each.task async for each in iterate_cooperatively(alike)}
-    candidates = await filter_cooperatively(lambda job: job.definition.task in tasks, jobs if alike else ())
-    async for job in iterate_cooperatively(candidates):
-        if job.key not in listed and without_names(job.definition) in alike:
-            found.add(job.definition.owner)
-    return found - owners
-
-
-async def next_links(jobs: Sequence[Job], document: JobsDocument, owners: set[str], before: set[str]) -> Links:
-    """Return the links that change. `before`: the result of `owners_until_now`."""
-    in_order = sorted(owners)
-    together = in_order[: LINKED_OWNERS_MAX + 1] if document.more_owners else []
-    is_whole = bool(together) or len(owners) == 1  # otherwise it is an export, and not the file of any owner
-    whole = in_order if is_whole else filter(None, [document.owner])
-    links = {owner: [each for each in together if each != owner] for owner in whole}
-    async for job in iterate_cooperatively(jobs if before else ()):
-        owner, linked = job.definition.owner, job.linked_owners
-        if owner not in links and owner not in owners and (owner in before or not before.isdisjoint(linked)):
-            links[owner] = list(dict.fromkeys([*in_order[:LINKED_OWNERS_MAX], *linked]))
-    return tuple([(owner, tuple(each[:LINKED_OWNERS_MAX])) for owner, each in links.items()][: 2 * PRUNED_OWNERS_MAX])
+async def _released(
+    state: ClusterState, jobs: Sequence[Job], document: JobsDocument, command: ApplyJobs
+) -> tuple[tuple[str, str], ...]:
+    """Return `ApplyJobs.released`: the jobs that other owners have taken from the files, and that these now lack."""
+    owners, listed = owners_of_files(document), {spec.key for spec in document.specs}
+    pruned, elsewhere = pruned_owners(command), absent_teams(sight_of(state).state, command)
+    # Without --prune, some files of an owner may be missing.
+    releasing, released = pruned | ({""} & owners if command.definitions else set()), list[tuple[str, str]]()
+    async for job in iterate_cooperatively(jobs if releasing else ()):
+        is_near = job.definition.namespace not in elsewhere and job.definition.owner not in pruned
+        if is_near and job.key not in listed and job.revision_number > 1:
+            released += [(job.key, former) for former in sorted(former_owners(state, job) & releasing)]
+    return tuple(released[:RELEASED_JOBS_MAX])

@@ -40,29 +40,15 @@ def without_kept_resources(
     Raises Refused if it has another resource that the sender may not see.
     """
     rights, wanted, kept = author.rights, list[Resource](), list[ResourceChange]()
-    owners = {"", document.owner, *document.more_owners, *(spec.definition.owner for spec in document.specs)}
     for resource in document.resources:
         if not sees_resource(state, rights, resource):
             kept.append(_hidden(author, resource, if_missing=(type(resource), resource.name) in document.if_missing))
             continue
-        present, scope = present_resource(state, resource), _lacking_scope(rights, resource)
-        if (type(resource), resource.name) not in document.if_missing or (present is None and not scope):
+        if (type(resource), resource.name) in document.if_missing and present_resource(state, resource) is not None:
+            kept.append(ResourceChange(kind=NOUNS[type(resource)], name=resource.name, action="unchanged"))
+        else:
             wanted.append(resource)
-            continue
-        kept.append(ResourceChange(kind=NOUNS[type(resource)], name=resource.name, action="unchanged"))
-        if present is None:
-            kept[-1]["notes"] = [f"the cluster lacks it, and only a token with scope {scope} can create it"]
-        elif keys := [key for key in _difference(present, resource).get("fields", ()) if key != "owner"]:
-            cure = _cure_of_kept(owner_of(state, resource), owners, scope)
-            kept[-1]["notes"] = [f"it keeps the cluster's {', '.join(keys)}; to change that, {cure}"]
     return dataclasses.replace(document, resources=tuple(wanted)), kept
-
-
-def _cure_of_kept(owner: str, owners_of_file: set[str], lacking_scope: str) -> str:
-    """Return how to change a resource with `if_missing`. Another owner would refuse or undo a change here."""
-    if owner not in owners_of_file:
-        return f"edit the files of its owner {owner}"
-    return "remove `if_missing`" + f", and use a token with scope {lacking_scope}" * bool(lacking_scope)
 
 
 def _hidden(author: Author, resource: Resource, *, if_missing: bool) -> ResourceChange:
@@ -73,8 +59,7 @@ def _hidden(author: Author, resource: Resource, *, if_missing: bool) -> Resource
     kind, need = NOUNS[type(resource)], need_of_resource(resource)
     if not if_missing:
         raise author.lacks(*need, what=f"{kind} {resource.name}", instead="take it out of the file")
-    note = f"it is left alone, because only a token with scope {scope_text(*need)} can create it"
-    return ResourceChange(kind=kind, name=resource.name, action="unchanged", notes=[note])
+    return ResourceChange(kind=kind, name=resource.name, action="unchanged")
 
 
 def _lacking_scope(rights: Rights, resource: Resource) -> str:

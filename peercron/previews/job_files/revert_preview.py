@@ -1,9 +1,9 @@
-"""Says what a change does besides storing definitions: returns, cancelled runs, kept pauses and ignored moves."""
+"""Says what a change does besides storing definitions: returns, cancelled runs, kept pauses and reverted renames."""
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Mapping
+from itertools import pairwise
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
@@ -14,6 +14,7 @@ from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.names import short_name
 from peercron.core.queries.flows.unrepaired_flows import count_problems
 from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.revisions import revisions_of
 from peercron.core.queries.jobs.statuses import is_paused_by_hand, pause_after, present_pause
 from peercron.core.queries.runs.lookups import live_runs
 from peercron.formats.api.jobs_toml import Change
@@ -41,20 +42,28 @@ def deletion(state: ClusterState, job: Job) -> Change:
     return change
 
 
-def notes_on_file_job(
-    state: ClusterState, spec: JobSpec, change: Change, former_owners: Mapping[str, str], now_ms: int
-) -> Iterator[str]:
-    """Yield the notes about a job of a file: that it returns, stays paused, or is not moved."""
+def reverted_name(state: ClusterState, job: Job, new: Mapping[str, Definition]) -> str:
+    """Return the key in `new` under which this job was stored before a job file renamed it, or "".
+
+    The new definition must have the job's owner, and the task that the job had under that key.
+    """
+    revisions = revisions_of(state, job)
+    for later, earlier in pairwise(reversed(revisions)):
+        then = earlier.definition
+        if later.definition.key != then.key and not later.is_applied:
+            # This rename was not made by a job file, so reverting a file does not undo it.
+            break
+        if (now := new.get(then.key)) is not None and (now.owner, now.task) == (job.definition.owner, then.task):
+            return then.key
+    return ""
+
+
+def notes_on_file_job(state: ClusterState, spec: JobSpec, change: Change, now_ms: int) -> Iterator[str]:
+    """Yield the notes about a job of a file: that it returns, or what becomes of its pause."""
     job = state.jobs.get(state.job_uids.get(change.get("moved_from", spec.key), ""))
     if job is None and (deleted := returning_job(state, spec.definition, now_ms)) is not None:
         job = deleted.job
         yield note_on_return(deleted)
-    if job is None:
-        yield from notes_on_namesake(spec.definition, former_owners)
-    for key in [key for key in spec.moved_from if former_owners.get(key) == spec.definition.owner]:
-        if key not in state.job_uids and not _has_had_key(state, job, key):
-            cure = f"to get its history, first apply the job as {short_name(key)} again, without this one"
-            yield f"moved_from: job {short_name(key)} is deleted, so the key does nothing; remove it, or {cure}"
     if job is not None and is_paused_by_hand(job, now_ms) and not _repeats_pause(job, spec):
         details = "; ".join(filter(None, (job.paused_by, job.pause_note)))
         cure = f"`peercron job resume {short_name(spec.key)}` ends it"
@@ -65,18 +74,6 @@ def notes_on_file_job(
         yield "the file adopts its pause: from then on, a file without `paused` ends it"
     elif change.get("next") and change.get("fields", {}).keys().isdisjoint(("paused", "pause")):
         yield from _notes_on_pause(job, spec, now_ms)
-    for key in spec.moved_from:
-        if key in state.job_uids and key != change.get("moved_from"):
-            owner = state.jobs[state.job_uids[key]].definition.owner
-            whose = f"belongs to the owner {owner}" if owner else "has no owner"
-            cure = f"to move it, first apply the job as {short_name(key)}, with only its owner changed"
-            late = f"and delete a new job with `peercron job rm {shlex.quote(short_name(spec.key))}`"
-            cure = "remove the key" if job is not None else f"{cure}, {late}"
-            yield f"moved_from: job {short_name(key)} {whose}, and is not moved, so both run; {cure}"
-
-
-def _has_had_key(state: ClusterState, job: Job | None, key: str) -> bool:
-    return job is not None and any(each.definition.key == key for each in state.revisions.get(job.uid, ()))
 
 
 def _notes_on_pause(job: Job | None, spec: JobSpec, now_ms: int) -> list[str]:
@@ -87,19 +84,10 @@ def _notes_on_pause(job: Job | None, spec: JobSpec, now_ms: int) -> list[str]:
     return ["the job is paused, so no slot runs until the pause ends"] if is_paused else []
 
 
-def owners_of_deleted_jobs(state: ClusterState, now_ms: int, only_key: str = "") -> dict[str, str]:
+def owners_of_deleted_jobs(state: ClusterState, now_ms: int) -> dict[str, str]:
     """Return the owner of each deleted job that can return, by the job's key."""
-    if only_key and only_key not in state.deleted_jobs.values():
-        return {}
     jobs = [each.job for each in state.returnable_jobs.values() if now_ms - each.deleted_ms <= RETURN_MS_MAX]
     return {job.key: job.definition.owner for job in jobs}
-
-
-def notes_on_namesake(definition: Definition, former_owners: Mapping[str, str]) -> list[str]:
-    """Return a note if a new job has the name of a deleted one, but not its owner."""
-    if (owner := former_owners.get(definition.key, "")) in ("", definition.owner):
-        return []
-    return [f"this is a new job, without the history of the deleted job of the owner {owner}"]
 
 
 def _adopts_pause(job: Job, spec: JobSpec) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
@@ -11,7 +10,6 @@ FILE: Final = "/etc/peercron/job-users"
 SOCKET_UNIT: Final = "peercron-job-user.socket"
 #: The user of the service. If the list names it, commands without `user` leave the sandbox.
 SERVICE_USER: Final = "peercron"
-_SUDO: Final = re.compile(r"""(?m)(^|[;&|(`{]|-c|\b(then|do|exec|nice))[ \t'"]{0,80}(/[\w/]{0,80})?\bsudo\s""")
 
 
 def parse_names(text: str) -> list[str]:
@@ -52,15 +50,6 @@ def socket_of_service(node: Mapping[str, str]) -> str:
     """Return the socket that starts jobs as these users. Empty: the node with these variables is not the service."""
     guardian = node.get("PEERCRON_GUARDIAN_SOCKET")
     return os.path.join(os.path.dirname(guardian), SOCKET_UNIT) if guardian else ""
-
-
-def calls_sudo(command: str) -> bool:
-    """Return whether a shell command seems to call sudo on its own host.
-
-    >>> [calls_sudo(each) for each in ("cd /; /usr/bin/sudo x", "ssh db sudo x", "cat sudo.log")]
-    [True, False, False]
-    """
-    return _SUDO.search(command) is not None
 
 
 def install_command(users: Iterable[str]) -> str:

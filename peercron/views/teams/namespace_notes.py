@@ -10,7 +10,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.secrets import is_stored
 from peercron.core.model.task_kinds import ApplicationTask
-from peercron.core.model.tokens import Scope, Token, allowed
+from peercron.core.model.tokens import Token, allowed
 from peercron.core.model.triggers import EventTrigger, QueueTrigger
 from peercron.core.queries.jobs.namespace_jobs import uids_in
 from peercron.core.queries.leftovers import Leftovers, leftovers_of, purged_index
@@ -34,10 +34,6 @@ _LISTS: Final[dict[str, tuple[Callable[[Definition], Iterable[str]], str]]] = {
 def notes_on_namespace(state: ClusterState, row: Namespace) -> list[str]:
     """Return the notes on new settings. `state` is the one before they are stored."""
     before, notes = state.namespaces.get(row.name), list[str]()
-    if pools := [name for name in row.pools if name not in state.pools]:
-        notes.append(f"there is no pool {first_names(pools)}; create it: peercron pool set {pools[0]} SIZE")
-    if names := [name for name in row.channels if name not in state.channels]:
-        notes.append(f"there is no channel {first_names(names)}; create it: peercron channel set {names[0]} …")
     jobs = [state.jobs[uid].definition for uid in uids_in(state, [row.name])]
     if before is None:
         notes += [*_on_first_settings(row, jobs), *_on_earlier_team(state, row.name)]
@@ -196,24 +192,6 @@ def notes_on_move(state: ClusterState, former_key: str, definition: Definition) 
     if definition.ping or (definition.ping_reference and not is_stored(definition.ping_reference)):
         notes.append(f"ping: its runs are still reported to the same URL as in namespace {former}")
     return notes
-
-
-def notes_on_token(state: ClusterState, confined: Sequence[tuple[Scope, str]]) -> list[str]:
-    """Return a note for each namespace of a new token that does not exist, or in which it could define no job."""
-    notes = []
-    for name in sorted({name for _, name in confined} - state.namespaces.keys()):
-        create = f"peercron namespace set {name} --workers GROUP"
-        if not (name == "default" or name in state.keys or uids_in(state, [name]) or _has_queue(state, name)):
-            notes.append(f"namespace {name} does not exist; check the name, or create it: {create}")
-        elif (Scope.JOBS, name) in confined:
-            notes.append(
-                f"namespace {name} has no settings, so this token can define no job for workers; give it some: {create}"
-            )
-    return notes
-
-
-def _has_queue(state: ClusterState, name: str) -> bool:
-    return any(queue.namespace == name for queue in state.queues.values())
 
 
 def _named(noun: str, names: Sequence[str]) -> str:

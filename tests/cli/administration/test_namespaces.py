@@ -34,10 +34,8 @@ def test_a_team_is_told_why_a_command_does_not_work_for_it(shell):
     assert ["namespace" in shell("flow", "show", "shop/load", **each).stderr for each in (team, admin)] == [True, False]
 
 
-def test_a_missing_pool_or_channel_is_stored_with_a_note(shell):
-    shell.ok("pool", "set", "db", "1")
-    pool, channel = shell("namespace", "set", "shop", "--pool", "db,bd", "--channel", "chat").stderr.splitlines()
-    assert ("peercron pool set bd " in pool, "peercron channel set chat " in channel) == (True, True)
+def test_a_namespace_may_list_a_pool_before_it_exists(shell):
+    shell.ok("namespace", "set", "shop", "--pool", "db,bd")
     assert shell.node.state.namespaces["shop"].pools == ("db", "bd")
 
 
@@ -89,12 +87,6 @@ def test_rm_a_new_namespace_and_doctor_name_what_a_team_has_left(admin):
     assert admin("namespace set lab --workers lab-hosts").stderr == ""
     admin("token create lab-ci --scope jobs@lab")
     assert "lab-ci" not in admin("doctor").output
-
-
-def test_a_token_for_a_mistyped_namespace_gets_a_note(admin):
-    admin("namespace set shop --workers web")
-    assert "namespace shpo does not exist" in admin("token create a --scope jobs@shpo").stderr
-    assert "note" not in admin("token create b --scope jobs@shop").stderr
 
 
 def test_the_audit_log_shows_the_namespace_of_an_application(admin):

@@ -1,13 +1,16 @@
-"""`plan` and `apply` name what has left its file, and a job that moves to another repository stays there."""
+"""`plan` and `apply` refuse files that a job has left, and a job that moves to another repository stays there."""
 
 from __future__ import annotations
 
 import re
-import shlex
 from pathlib import Path
+from typing import Any
 
+import aiohttp
 import pytest
 
+from peercron.client.blocking_connection import Connection
+from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec import commands
 from tests.cli.conftest import Shell
 
@@ -32,9 +35,13 @@ def apply(shell: Shell, text: str, *options: str, path: str = "-") -> str:
     return applied
 
 
-def follow(shell: Shell, notes: str) -> None:
-    """Enter the first command that the notes name."""
-    shell.ok(*shlex.split(re.findall(r"`peercron ([^`]+)`", notes)[0]))
+def refusal(shell: Shell, text: str, *options: str, path: str = "-") -> str:
+    """Return why `plan` and `apply` refuse a file. They must agree, and change nothing."""
+    index = shell.node.state.index
+    results = [shell(verb, "-f", path, *options, stdin=text) for verb in ("plan", "apply")]
+    assert [each.exit_code for each in results] == [2, 2], results[-1].output
+    assert (results[0].stderr, shell.node.state.index) == (results[1].stderr, index)
+    return " ".join(results[0].stderr.split())
 
 
 def owners(shell: Shell) -> dict[str, str]:
@@ -46,77 +53,123 @@ def uid(shell: Shell, name: str) -> str:
 
 
 @pytest.mark.parametrize("owner", ["", OPS])
+def test_a_rename_is_refused_until_it_has_moved_from(shell: Shell, owner: str) -> None:
+    apply(shell, file(owner, "bills"))
+    first, renamed = uid(shell, "bills"), file(owner, job("invoices", "bills"))
+    assert "so both would run" in (said := refusal(shell, renamed))
+    assert apply(shell, renamed + re.findall('moved_from = "[^"]+"', said)[0]) == ""
+    assert shell.node.state.job_uids == {"default/invoices": first}
+
+
 @pytest.mark.parametrize("rest", [(), ("sales",)])
-def test_a_removed_job_is_named_until_it_is_deleted(shell: Shell, owner: str, rest: tuple[str, ...]) -> None:
+def test_a_removed_job_of_an_owner_needs_keep_each_time_or_prune(shell: Shell, rest: tuple[str, ...]) -> None:
     shell.ok("job", "add", "by-hand", "--shell", "true")
     apply(shell, file("other", "theirs"))
-    assert apply(shell, file(owner, "bills", *rest)) == ""
+    apply(shell, file(OPS, "bills", *rest))
     for _ in range(2):
-        notes = apply(shell, "version = 1\n" + file(owner, *rest))
-        assert "in none of these files" in notes
-        assert ("--prune" in notes) == bool(owner)
-    follow(shell, notes)
+        assert "ops.git has jobs that are in none of these files: bills;" in refusal(shell, file(OPS, *rest))
+        assert apply(shell, file(OPS, *rest), "--keep") == ""
+    assert "cannot be combined" in refusal(shell, file(OPS, *rest), "--keep", "--prune")
+    assert "bills;" in refusal(shell, file(OPS, *rest), "--take-over")
+    apply(shell, file(OPS, *rest), "--prune")
     assert owners(shell).keys() == {"by-hand", "theirs", *rest}
-    assert apply(shell, "version = 1\n" + file(owner, *rest)) == ""
 
 
-def test_all_removed_jobs_are_named_in_one_command(shell: Shell) -> None:
-    apply(shell, file(OPS, "stays", "备份", job("next", more='after = ["j0"]\n').replace("schedule", "#"), *_many(300)))
-    follow(shell, apply(shell, file(OPS, "stays")))
-    assert owners(shell) == {"stays": OPS}
+def test_files_without_an_owner_are_applied_one_by_one(shell: Shell) -> None:
+    for text in (job("bills"), job("sales"), job("north", "sales", 'params = {region = "north"}\n')):
+        assert apply(shell, text) == ""
 
 
-def _many(count: int) -> list[str]:
-    return [f"j{number}" for number in range(count)]
+def test_two_jobs_with_one_task_need_keep_once(shell: Shell) -> None:
+    apply(shell, job("bills"))
+    assert shell.ok("plan", "-f", "-", "--keep", stdin=job("again", "bills")).endswith("apply -f - --keep\n")
+    apply(shell, job("again", "bills"), "--keep")
+    apply(shell, job("again", "bills"))
+    assert owners(shell).keys() == {"bills", "again"}
 
 
-def test_a_job_that_came_into_its_file_by_an_export_is_named(shell: Shell) -> None:
+@pytest.mark.parametrize("owner", [(), ("--owner", OPS)])
+def test_a_rename_in_an_export_is_refused(shell: Shell, owner: tuple[str, ...]) -> None:
     shell.ok("job", "add", "bills", "--shell", "true")
-    assert shell.ok("apply", "-f", "-", stdin=shell.ok("job", "export")).endswith("applied: nothing to do\n")
-    assert "job rm bills" in apply(shell, file("", "sales"))
+    apply(shell, file(OPS, "sales"))
+    assert "both would run" in refusal(shell, shell.ok("job", "export", *owner).replace('name = "', 'name = "new-'))
 
 
-def test_a_job_is_named_after_a_hot_fix(shell: Shell) -> None:
-    apply(shell, file("", "bills", "sales"))
-    shell.ok("job", "add", "bills", "--replace", "--shell", "true")
-    assert "job rm bills" in apply(shell, file("", "sales"))
+@both_ways
+@pytest.mark.parametrize("before", ["", OPS])
+def test_a_rename_together_with_that_of_the_owner_is_refused(shell: Shell, before: str, prune: tuple[str, ...]) -> None:
+    apply(shell, file(before, "bills", "sales"))
+    said = refusal(shell, file("new", "sales", job("invoices", "bills")), *prune)
+    assert ("with only its owner changed" in said) == bool(before)
+    apply(shell, file("new", "sales", "bills"), *prune)
+    apply(shell, file("new", "sales", job("invoices", "bills", 'moved_from = "bills"\n')), *prune)
+    assert owners(shell) == {"sales": "new", "invoices": "new"}
 
 
-@pytest.mark.parametrize("owner", ["", OPS])
-def test_a_rename_without_moved_from_can_be_mended_later(shell: Shell, owner: str) -> None:
-    step = '[[jobs]]\nname = "next"\nshell = "true"\noverlap = "allow"\nafter = ["{}"]\n'.format
-    apply(shell, before := file(owner, step("bills"), "bills"))
-    first = uid(shell, "bills")
-    notes = apply(shell, after := file(owner, step("invoices"), job("invoices", "bills")))
-    assert ("both run" in notes, "revert this change" in notes) == (True, True)
-    apply(shell, before)
-    follow(shell, notes)
-    assert apply(shell, after + re.findall('moved_from = "[^"]+"', notes)[0]) == ""
-    assert (owners(shell).keys(), uid(shell, "invoices")) == ({"next", "invoices"}, first)
+def test_other_owners_and_other_teams_may_have_the_same_task(shell: Shell) -> None:
+    apply(shell, file("", "[namespaces.shop]\n", job("a", "sync", 'namespace = "shop"\n')))
+    for text in (job("b", "sync"), file(OPS, job("c", "sync")), file(DB, job("d", "sync"))):
+        apply(shell, text)
+
+
+def test_an_export_of_some_jobs_of_an_owner_is_applied(shell: Shell) -> None:
+    apply(shell, file(OPS, job("a", more='tags = ["t"]\n'), "b"))
+    of_one_job = shell.node_does(_export(shell, "name=a"))
+    for text in (shell.ok("job", "export", "--tag", "t"), of_one_job):
+        assert shell.ok("apply", "-f", "-", stdin=text) == "applied: nothing to do\n"
+
+
+async def _export(shell: Shell, query: str) -> str:
+    async with aiohttp.request("GET", f"{shell.url}/v1/export?format=toml&{query}") as answer:
+        return await answer.text()
 
 
 def test_a_pruning_rename_without_moved_from_can_be_mended_later(shell: Shell) -> None:
     renamed = job("invoices", "bills", 'moved_from = "bills"\n')
     apply(shell, file(OPS, "bills"))
     first = uid(shell, "bills")
-    assert "revert this change" in apply(shell, file(OPS, job("invoices", "bills")), "--prune")
-    assert "first apply the job as bills again" in apply(shell, file(OPS, renamed), "--prune")
-    assert "moved_from" not in apply(shell, file(OPS, "bills"), "--prune")
+    apply(shell, file(OPS, job("invoices", "bills")), "--prune")
+    assert "both would run" in refusal(shell, file(OPS, "bills"))
+    apply(shell, file(OPS, "bills"), "--prune")
     assert apply(shell, file(OPS, renamed), "--prune") == ""
     assert shell.node.state.job_uids == {"default/invoices": first}
 
 
 @both_ways
-def test_moved_from_of_another_owner_can_be_mended_later(shell: Shell, prune: tuple[str, ...]) -> None:
+def test_moved_from_of_another_owner_is_refused_with_a_way_that_works(shell: Shell, prune: tuple[str, ...]) -> None:
     renamed = file(DB, job("invoices", "bills", 'moved_from = "bills"\n'))
     apply(shell, file(OPS, "bills"))
     first = uid(shell, "bills")
-    notes = apply(shell, renamed, *prune)
-    assert "first apply the job as bills, with only its owner changed" in notes
-    follow(shell, notes)
+    assert "first apply the job as bills, with only its owner changed" in refusal(shell, renamed, *prune)
     apply(shell, file(DB, "bills"), *prune)
     assert apply(shell, renamed, *prune) == ""
     assert shell.node.state.job_uids == {"default/invoices": first}
+
+
+def test_a_repeated_apply_is_not_refused_for_a_job_that_came_later(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def send() -> str:
+        with monkeypatch.context() as patch:
+            patch.setattr("peercron.client.idempotency.key_header", lambda method, path: {"Idempotency-Key": "same"})
+            return shell.ok("apply", "-f", "-", stdin=file(OPS, "a"), PEERCRON_ADDR=f"{shell.url},{shell.url}")
+
+    send()
+    apply(shell, file(OPS, "a", "b"))
+    assert "the first answer was lost" in send()
+
+
+def test_keep_works_with_a_node_that_lacks_the_parameter(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    ask = Connection.ask
+
+    def as_older_node(*args: Any, params: Any, **more: Any) -> Any:
+        if "keep" in params:
+            raise ConfigError([Problem("query.keep", "unknown parameter")])
+        return ask(*args, params=params, **more)
+
+    monkeypatch.setattr(Connection, "ask", as_older_node)
+    apply(shell, file(OPS, "a"), "--keep")
+    assert owners(shell) == {"a": OPS}
 
 
 def test_a_swap_of_names_works_as_its_refusal_says(shell: Shell) -> None:
@@ -127,60 +180,21 @@ def test_a_swap_of_names_works_as_its_refusal_says(shell: Shell) -> None:
     assert apply(shell, file(OPS, job("invoices", "bills"), other)) == ""
 
 
-@both_ways
-@pytest.mark.parametrize("before", ["", OPS])
-def test_a_job_that_a_new_owner_leaves_behind_is_named(shell: Shell, before: str, prune: tuple[str, ...]) -> None:
-    apply(shell, file(before, "bills", "sales"))
-    for text in (file("new", "sales"), file("new", "sales"), file("new", "other"), file("newer", "other")):
-        assert "stay: bills;" in apply(shell, text, *prune)
-    shell.ok("job", "rm", "bills")
-    assert "bills" not in apply(shell, text, *prune)
-
-
-@both_ways
-def test_the_only_job_of_a_file_is_named_if_it_and_its_owner_are_renamed(shell: Shell, prune: tuple[str, ...]) -> None:
-    apply(shell, file(OPS, "bills"))
-    for _ in range(2):
-        assert "stay: bills;" in apply(shell, file("new", job("invoices", "bills")), *prune)
-
-
-@both_ways
-@pytest.mark.parametrize("rest", [None, 'owner = "b"\n'], ids=["deleted", "emptied"])
-def test_the_last_file_of_an_owner_is_missed_in_its_folder(
-    shell: Shell, tmp_path: Path, rest: str | None, prune: tuple[str, ...]
-) -> None:
+def test_an_emptied_file_of_a_folder_is_refused_without_prune(shell: Shell, tmp_path: Path) -> None:
     (folder := tmp_path / "jobs").mkdir()
     for name in "ab":
         (folder / f"{name}.toml").write_text(file(name, name))
-        assert apply(shell, "", *prune, path=str(folder)) == ""
-    (folder / "b.toml").unlink()
-    if rest:
-        (folder / "b.toml").write_text(rest)
-    assert bool(re.search("job rm b`|stay: b;", apply(shell, "", *prune, path=str(folder)))) == ("b" in owners(shell))
+    apply(shell, "", path=str(folder))
+    (folder / "b.toml").write_text(file("b"))
+    assert "b has jobs that are in none of these files: b;" in refusal(shell, "", path=str(folder))
+    apply(shell, "", "--prune", path=str(folder))
+    assert owners(shell) == {"a": "a"}
 
 
 def test_an_export_of_two_owners_does_not_join_them(shell: Shell) -> None:
     apply(shell, file(OPS, "tidy"))
     apply(shell, file(DB, "vacuum"))
     assert apply(shell, shell.ok("job", "export")) == apply(shell, file(OPS, "tidy")) == ""
-
-
-@pytest.mark.parametrize(
-    ("table", "use"),
-    [
-        ("[pools.db]\nsize = 1\n", 'pool = "db"\n'),
-        ('[calendars.db]\ndays = ["sun"]\n', 'calendar = {exclude = ["db"]}\n'),
-        ('[channels.db]\nkind = "command"\ntarget = "true"\n', 'notify = "db"\n'),
-    ],
-)
-def test_a_removed_resource_is_named_while_it_is_in_use(shell: Shell, table: str, use: str) -> None:
-    apply(shell, file(OPS, table, job("tidy", more=use)), "--prune")
-    assert apply(shell, file(DB, "vacuum"), "--prune") == ""
-    notes = apply(shell, file(OPS, job("tidy", more=use)), "--prune")
-    assert "db of the owner ops.git is in none of these files" in notes
-    apply(shell, file(OPS, "tidy"), "--prune")
-    assert apply(shell, file(OPS, "tidy"), "--prune") == ""
-    follow(shell, notes)
 
 
 @pytest.mark.parametrize("in_parts", [False, True])
@@ -199,8 +213,7 @@ def test_a_copied_job_stays_with_its_new_repository(
         assert "backup: it stays with the owner db.git" in apply(
             shell, file(OPS, "backup", *of_ops, *unrelated), "--prune"
         )
-    notes = apply(shell, file(OPS, *of_ops, "extra", "more"), "--prune")
-    assert ("backup" in notes, DB in notes, "vacuum" in notes) == (True, True, False)
+    apply(shell, file(OPS, *of_ops, "extra", "more"), "--prune")
     assert (owners(shell)["backup"], uid(shell, "backup")) == (DB, first)
     assert apply(shell, file(DB, "backup", *of_db), "--prune") == ""
     assert apply(shell, file(OPS, *of_ops, "extra", "more"), "--prune") == ""
@@ -235,9 +248,8 @@ def test_the_revert_of_a_commit_with_another_owner_and_other_jobs_loses_no_job_i
     apply(shell, file(OPS, "bills", "sales"), "--prune")
     apply(shell, file("new", "sales", "stock"), "--prune")
     notes = apply(shell, file(OPS, "bills", "sales"), "--prune")
-    assert ("take it back with --take-over" in notes, "stay: stock;" in notes) == (True, True)
-    for _ in range(2):
-        assert "stay: sales, stock;" in apply(shell, file(OPS, "bills"), "--prune")
+    assert "sales: it stays with the owner new" in notes
+    assert owners(shell) == {"bills": OPS, "sales": "new", "stock": "new"}
 
 
 def test_a_job_moves_freely_between_files_that_are_applied_together(shell: Shell, tmp_path: Path) -> None:
@@ -248,79 +260,29 @@ def test_a_job_moves_freely_between_files_that_are_applied_together(shell: Shell
         assert owners(shell)["backup"] == holder
 
 
-def test_a_move_offers_no_command_that_deletes_the_jobs_of_the_other_repository(shell: Shell) -> None:
-    pool, tidy = "[pools.db]\nsize = 1\n", job("tidy", more='pool = "db"\n')
-    apply(shell, file(OPS, pool, "backup", tidy), "--prune")
-    texts = (file(DB, "backup", "vacuum"), file(OPS, pool, "backup", tidy), file(OPS, pool, tidy))
-    for notes in [apply(shell, text, "--prune") for text in texts]:
-        assert "`peercron" not in notes
-        assert "there is nothing to do" in notes
-
-
-@pytest.mark.parametrize("owner", ["import:shop", "crontab://root@web-1/"])
-def test_the_other_jobs_of_code_or_of_a_crontab_are_not_named(shell: Shell, owner: str) -> None:
-    apply(shell, file(owner, "backup", "tidy"))
-    assert apply(shell, file(DB, "backup")) == ""
-
-
 def test_jobs_that_were_copied_one_by_one_stay(shell: Shell) -> None:
     for text in (file(OPS, "a", "b"), file(DB, "a"), file(DB, "a", "b"), file(OPS, "a", "b"), file(OPS)):
         apply(shell, text, "--prune")
     assert owners(shell) == {"a": DB, "b": DB}
 
 
-@pytest.mark.parametrize(
-    ("commits", "other"),
-    [([(OPS, "a"), (DB, "a"), (OPS, "a"), (OPS,)], DB), ([(OPS, "a", "b"), (DB, "a"), (DB,)], OPS)],
-    ids=["a copy of all jobs looks like a rename", "a copy is reverted"],
-)
-def test_a_prune_warns_of_a_job_that_other_files_may_have(shell: Shell, commits: list[tuple], other: str) -> None:
-    for commit in commits:
-        first = shell.node.state.job_uids.get("default/a")
-        notes = apply(shell, file(*commit), "--prune")
-    assert f"the files of the owner {other} may still have it" in notes
-    apply(shell, file(*commits[-2]), "--prune")
-    apply(shell, file(other, "a"), "--take-over")
-    assert "may still have it" not in apply(shell, file(*commits[-1]), "--prune")
-    assert uid(shell, "a") == first
-
-
-def test_a_prune_after_a_renamed_owner_warns_of_nothing(shell: Shell) -> None:
-    apply(shell, file(OPS, "a", "b"))
-    apply(shell, file("new", "a", "b"))
-    assert apply(shell, file("new", "a"), "--prune") == ""
-
-
 def test_a_rename_of_the_owner_is_reverted_beside_a_job_that_has_left(shell: Shell) -> None:
     for text in (file(OPS, "a", "b", "old"), file("new", "a", "b"), file(OPS, "a", "b")):
-        apply(shell, text)
+        apply(shell, text, "--keep")
     assert set(owners(shell).values()) == {OPS}
 
 
 def test_a_rename_of_the_owner_that_was_reverted_can_be_made_again_without_a_job(shell: Shell) -> None:
     for owner in (OPS, "new", OPS):
         apply(shell, file(owner, "a", "b"))
-    assert "stay: b;" in apply(shell, file("new", "a"))
+    apply(shell, file("new", "a"))
     assert owners(shell)["a"] == "new"
-
-
-def test_an_export_ends_no_note_and_gets_none_on_what_it_has(shell: Shell) -> None:
-    apply(shell, file(OPS, "[pools.db]\nsize = 1\n", job("a", more='pool = "db"\n'), "b"))
-    apply(shell, file("new", job("a", more='pool = "db"\n')))
-    for options in ((), ("--namespace", "default")):
-        assert apply(shell, shell.ok("job", "export", *options)) == ""
-    assert "stay: b;" in apply(shell, file("new", job("a", more='pool = "db"\n')))
 
 
 def test_a_file_with_only_a_pool_gives_no_job_up(shell: Shell) -> None:
     for text in (file("", "a", "b"), file(DB, "a"), "[pools.db]\nsize = 1\n", file("", "a", "b")):
         apply(shell, text)
     assert owners(shell)["a"] == DB
-
-
-def test_no_prune_is_offered_for_a_team_that_the_file_lacks(shell: Shell) -> None:
-    apply(shell, file(OPS, "[namespaces.shop]\n", job("a", more='namespace = "shop"\n')))
-    assert "--prune" not in apply(shell, file(OPS, "[namespaces.shop]\n"))
 
 
 def test_the_owner_of_a_schedule_that_level_6_has_stored_as_a_list_can_be_renamed(shell: Shell) -> None:
@@ -337,16 +299,3 @@ def test_a_file_whose_jobs_all_stay_still_changes_no_pool_of_their_owner(shell: 
             "belongs to the owner db.git"
             in shell(verb, "-f", "-", stdin=file("", "[pools.db]\nsize = 2\n", "a")).stderr
         )
-
-
-def test_a_job_that_the_other_repository_took_back_is_named_when_it_leaves(shell: Shell) -> None:
-    for text in (file(OPS, "a"), file(DB, "a"), file(OPS, "a"), file(OPS, "a")):
-        apply(shell, text, "--prune")
-    assert "runs on with the owner ops.git" in apply(shell, file(DB), "--prune")
-
-
-def test_a_blocked_rename_names_the_job_that_it_removes(shell: Shell) -> None:
-    apply(shell, file(OPS, "a", "b"))
-    apply(shell, file("new", "a"))
-    apply(shell, file(OPS, "a", "b"), "--take-over")
-    assert "stay: b;" in apply(shell, file("new", "a"))

@@ -15,14 +15,12 @@ from typing import Any, Final
 import pytest
 from click.testing import Result
 
-from peercron.core.apply.members.raft_configuration import configure
 from peercron.core.commands.application_jobs import DeclareJob
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.application_jobs import Timing
 from peercron.core.model.jobs import Definition
-from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import ManualTrigger
@@ -93,23 +91,6 @@ def has_old_calendar(shell: Shell) -> None:
     shell.ok("calendar", "set", "open", "-", stdin="2020-01-01")
 
 
-def seats(*names: str) -> Callable[[Shell], object]:
-    return lambda shell: configure(
-        shell.node.state,
-        Configuration(
-            tuple(
-                Seat(
-                    f"id-{name}" if name == "n1" else info(name).id,
-                    name,
-                    f"127.0.0.1:{at}",
-                    Role.WITNESS if name == "w" else Role.VOTER,
-                )
-                for at, name in enumerate(names, 1)
-            )
-        ),
-    )
-
-
 FIRST: Final = job(name="first")
 AFTER: Final = 'after = ["first"]\noverlap = "queue_all"'
 ADMIN: Final = "peercron token create ops --scope admin"
@@ -142,39 +123,10 @@ FLOW: Final = job("webhook = true", 'overlap = "queue_all"') + job(
 EMPTY: Final = "jobs = []\n"
 
 NOTES: Final = {
-    # Triggers and overlap.
-    "an instant that has passed": Case(
-        job("at = 2020-01-01T00:00:00Z"), "peercron job explain ops/bill", [IT], given=[job()], stays="has passed"
-    ),
-    "no trigger": Case(
-        job().replace('every = "1h"\n', ""), "peercron job run", [f"{IT} ops/bill", has_runs(1)], stays="only by hand"
-    ),
-    "a skipped hour": Case(
-        job('schedule = "30 2 * * *"', 'timezone = "Europe/Berlin"'),
-        "dst",
-        [f'+{IT} = {{gap = "skip"}}'],
-        stays="`dst`",
-    ),
-    "a barrier, with a larger pool": Case(SYNC, "larger size", [("size = 1", "size = 2")], given=[SECOND_NODE]),
-    "a barrier, with fewer parts": Case(SYNC, "count", [f"+{IT} = 1"], given=[SECOND_NODE]),
-    "false alarms": Case(job('expect = {success = "1h"}'), "allow more than this gap", [('s = "1h"', 's = "65m"')]),
-    "an inherited default": Case(
-        job('params = {db = "live"}', name="first") + job(AFTER),
-        "its own default in `params`",
-        ['+params = {db = "test"}'],
-        {"params": {"db": "test"}},
-    ),
     # These notes are about things that the cluster lacks.
-    "no pool": Case(job('pool = "db"'), "peercron pool set db SIZE", [IT]),
-    "no channel": Case(job('notify = {to = ["chat"]}'), "peercron channel set chat …", [IT]),
     "no secret": Case(
         job('env = {DSN = {secret = "dsn"}}'), "peercron secret set ops/dsn", [IT], given=[has_cluster_secret]
     ),
-    "no pool of a team": Case('[namespaces.crm]\npools = ["db"]\n' + job(), "peercron pool set db SIZE", [IT]),
-    "no channel of a team": Case(
-        '[namespaces.crm]\nchannels = ["chat"]\n' + job(), "peercron channel set chat …", [IT]
-    ),
-    "a worker in nodes": Case(job('nodes = ["w1"]'), 'workers = ["web"]', [f"+{IT}"], given=WORKER),
     "no worker": Case(
         job('workers = ["web"]'),
         "peercron token create NAME --scope worker --group web",
@@ -185,12 +137,6 @@ NOTES: Final = {
         job('workers = ["web"]'),
         "peercron token create NAME --scope admin",
         [IT, "peercron token create hosts --scope worker --group web", worker_joins],
-    ),
-    "no witness": Case(
-        job('mode = "standby"', 'nodes = ["n1", "n2"]'),
-        "peercron member add HOST:PORT --role witness",
-        [IT, seats("n1", "n2", "w")],
-        given=[SECOND_NODE, seats("n1", "n2")],
     ),
     "a calendar by hand has ended": Case(
         job(CALENDAR), "peercron calendar set open FILE", [IT], given=[has_old_calendar]
@@ -204,18 +150,6 @@ NOTES: Final = {
         '[calendars.open]\ndays = ["sat"]\n' + job('schedule = "0 2 * * mon"', CALENDAR),
         "peercron job next ops/bill",
         [IT, ('"0 2 * * mon"', '"0 2 * * sat"')],
-    ),
-    "if_missing": Case(
-        "[pools.db]\nsize = 3\nif_missing = true\n" + job(),
-        "remove `if_missing`",
-        [("if_missing = true", "")],
-        given=["peercron pool set db 1"],
-    ),
-    "if_missing of another owner": Case(
-        "[pools.db]\nsize = 3\nif_missing = true\n" + job(),
-        "edit the files of its owner crm",
-        [lambda shell: shell.ok("apply", "-f", "-", stdin='owner = "crm"\n[pools.db]\nsize = 3')],
-        given=['[pools.db]\nsize = 1\nowner = "crm"\n' + job()],
     ),
     # Pauses, runs and deletions.
     "a pause by hand": Case(
@@ -318,7 +252,6 @@ REFUSALS: Final = {
         job(PER_CUSTOMER, 'overlap = "allow"'),
         "make it required if the job runs only by hand",
         [('every = "1h"', "params = {customer = {required = true}}")],
-        stays="only by hand",
     ),
     "a required param with a schedule": Case(
         job("params = {db = {required = true}}"), "set a default instead", [("required = true", 'default = "a"')]
@@ -385,6 +318,13 @@ REFUSALS: Final = {
         [('target = "http://127.0.0.1:9/"', f'{IT} = "/run/chat"')],
     ),
     # These notes are about things that the cluster has.
+    "a barrier, with a larger pool": Case(SYNC, "larger size", [("size = 1", "size = 2")], given=[SECOND_NODE]),
+    "a barrier, with fewer parts": Case(SYNC, "count", [f"+{IT} = 1"], given=[SECOND_NODE]),
+    "false alarms": Case(job('expect = {success = "1h"}'), "allow more than this gap", [('s = "1h"', 's = "65m"')]),
+    "no pool": Case(job('pool = "db"'), "peercron pool set db SIZE", [IT]),
+    "no channel": Case(job('notify = {to = ["chat"]}'), "peercron channel set chat …", [IT]),
+    "a worker in nodes": Case(job('nodes = ["w1"]'), 'workers = ["web"]', [f"+{IT}"], given=WORKER),
+    "an instant that has passed": Case(job("at = 2020-01-01T00:00:00Z"), "done = true", [f"+{IT}"]),
     "no calendar": Case(job(CALENDAR), "peercron calendar set open FILE", [IT]),
     "a pruned job with a step": Case(
         EMPTY,
@@ -445,11 +385,9 @@ class Repository:
     author: str = ""
 
     def send(self, *command: str) -> Result:
-        """Send the file. Each commit changes each job and team, because an unchanged one does not get all its notes."""
+        """Send the file. Each commit changes each job, because an unchanged one does not get all its notes."""
         self.commits += 1
         text = self.text.replace('namespace = "ops"', f'namespace = "ops"\ndescription = "{self.commits}"')
-        groups = [f"group{n}" for n in range(self.commits)]
-        text = text.replace("[namespaces.crm]", f"[namespaces.crm]\nworkers = {groups}")
         self.path.write_text(f'owner = "shop"\n{text}')
         return self.shell(*command, "--prune", "-f", str(self.path), PEERCRON_TOKEN=self.author or self.admin)
 

@@ -190,18 +190,6 @@ def test_slots_that_will_not_run_are_marked(shell: Shell) -> None:
     assert "the next slot will not run: only 1000 ms of the slice will be left" in output
 
 
-def test_add_says_what_happens_to_an_instant_in_the_past(shell: Shell) -> None:
-    for at, result in (
-        ("2027-01-15T07:59:00Z", "so the job runs at once"),
-        ("2020-01-01T00:00:00Z", "so it is skipped and the job never runs by itself"),
-    ):
-        output = shell.ok("job", "add", at[:4], "--at", at, "--shell", "true")
-        assert f"{at} has passed: " in output
-        assert f"the misfire window (1h), {result}" in output
-    again = shell.ok("job", "add", "2020", "--at", "2020-01-01T00:00:01Z", "--shell", "true", "--replace")
-    assert "`peercron job explain 2020" in again
-
-
 def test_a_job_with_letters_of_any_language_is_found_by_its_name_and_its_tag(shell: Shell) -> None:
     shell.ok("job", "add", "täglich", "--every", "1h", "--description", "für alle", "--tag", "büro", "--shell", "true")
     shell.ok("job", "add", "other", "--every", "1h", "--shell", "true")
@@ -377,18 +365,8 @@ def test_the_views_show_a_container(shell: Shell) -> None:
     assert "container" in shell.ok("job", "list", "-o", "wide").split()
 
 
-def test_plan_and_add_show_likely_mistakes(shell: Shell) -> None:
-    task = 'command = ["echo hello"]\nnodes = ["n1", "n9"]\npool = "db"\n'
-    job = f'[[jobs]]\nname = "a"\nschedule = "* */15 * * * *"\n{task}'
-    expected = (
-        "note: nodes: this cluster has no node n9; it has n1",
-        "note: pool: db does not exist, so runs wait; create it: peercron pool set db SIZE",
-    )
-    planned = shell.ok("plan", "-f", "-", stdin=job)
-    assert all(note in planned for note in expected), planned
-    added = shell.ok("job", "add", "b", "--node", "n9", "echo hello")
-    assert "runs only by hand" in added
-    assert "this cluster has no node n9" in added
+def test_add_names_a_missing_node_and_says_when_the_job_runs(shell: Shell) -> None:
+    assert "this cluster has no node n9" in shell.ok("job", "add", "b", "--node", "n9", "--shell", "true")
     assert "runs at 02:00 (Europe/Berlin)\n" in shell.ok(
         "job", "add", "c", "--schedule", "0 2 * * *", "--tz", "Europe/Berlin", "--shell", "true"
     )

@@ -15,11 +15,6 @@ def test_a_key_of_the_job_below_its_params_is_refused(shell, tmp_path, words):
     assert (result.exit_code, "jobs.toml:6: `user` stands below [jobs.params]" in result.stderr) == (2, True)
 
 
-def test_a_tag_that_no_host_has_gets_a_note(shell, tmp_path):
-    (path := tmp_path / "jobs.toml").write_text(f"{JOB}where = 'tag.rol != \"db\"'\n")
-    assert "no host has tag.rol" in shell("plan", "-f", str(path)).stdout
-
-
 def test_no_example_of_the_manual_has_a_table_that_would_take_an_added_key():
     pages = (Path(__file__).parents[3] / "docs").rglob("*.md")
     assert [page.name for page in pages if re.search(r"^\[+(jobs|defaults)\.", page.read_text(), re.MULTILINE)] == []

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from peercron.core.planner.backfill_reviews import review_of
 from peercron.units import format_instant, parse_instant_ms
 from tests.cli.conftest import Shell
@@ -26,7 +28,8 @@ def test_moved_slots_are_listed_and_backfilled(shell: Shell, tmp_path) -> None:
     assert slots == ["2025-03-03T09:00:00.000Z", "2025-03-17T09:00:00.000Z"]
 
 
-def test_job_add_has_flags_for_the_keys(shell: Shell) -> None:
+def test_job_add_has_flags_for_the_keys(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("peercron.cli.instant_options.SystemClock", lambda: shell.clock)  # `now` is the node's
     flags = ("--schedule", "@daily", "--schedule", "0 9 * * *", "--not-after", "2099-01-31", "--success-codes", "23,24")
     row = shell.json("job", "add", "a", *flags, "--no-retry-codes", "2", "--shell", "true")
     assert (row["schedule"], row["not_after"]) == ("@daily; 0 9 * * *", "2099-01-31")

@@ -59,8 +59,6 @@ def test_prune_covers_the_owners_of_all_files(
     shell.ok("apply", "-f", ".", "--prune")
     assert jobs(shell) == {"a": before["a"], "c": before["c"], "e": before["e"], "new": before["old"]}
     assert shell.ok("plan", "-f", ".", "--prune", "--detailed-exitcode") == "no change\n"
-    result = shell("apply", "-f", ".", "--prune")
-    assert (result.stdout, "of the owner z, which stay: e;" in result.stderr) == ("applied: nothing to do\n", True)
 
 
 def test_bad_input_changes_nothing_and_names_its_file(shell: Shell) -> None:
@@ -79,13 +77,13 @@ def test_bad_input_changes_nothing_and_names_its_file(shell: Shell) -> None:
 
 
 @pytest.mark.parametrize("prune", [(), ("--prune",)])
-def test_plan_suggests_moved_from_and_apply_follows_it(shell: Shell, prune: tuple[str, ...]) -> None:
+def test_a_refusal_suggests_moved_from_and_apply_follows_it(shell: Shell, prune: tuple[str, ...]) -> None:
     follower = '[[jobs]]\nname = "next"\nshell = "true"\nafter = ["{}"]\n'
     write("jobs.toml", X, job("old"), follower.format("old"))
     shell.ok("apply", "-f", ".")
     before = jobs(shell)
     write("jobs.toml", X, follower.format("ops/new"), job("new", 'namespace = "ops"\n'))
-    assert 'moved_from = "default/old"' in shell.ok("plan", "-f", ".", *prune)
+    assert 'moved_from = "default/old"' in refusal(shell, "-f", ".")
     write("jobs.toml", X, follower.format("ops/new"), job("new", 'namespace = "ops"\nmoved_from = "default/old"\n'))
     plan = shell.json("plan", "-f", ".", *prune)
     assert [(each["action"], each.get("moved_from")) for each in plan] == [("update", None), ("update", "default/old")]
@@ -102,7 +100,7 @@ def test_the_old_file_does_not_double_a_moved_job(shell: Shell, prune: tuple[str
     shell.ok("job", "move", "old", "new")
     assert "jobs.toml:3: job old: name: this job was moved to new" in refusal(shell, "-f", ".", *prune)
     write("jobs.toml", X, job("old").replace('"true"', '"date"'))
-    assert "note: job new had this name before" in shell.ok("plan", "-f", ".", *prune)
+    assert "in none of these files: new;" in refusal(shell, "-f", ".")
     write("jobs.toml", X, job("old"), job("new"))
     assert "note" not in shell.ok("plan", "-f", ".", *prune)
     write("jobs.toml", X, job("old", 'moved_from = "new"\n'))
@@ -134,8 +132,8 @@ def test_a_refusal_by_the_cluster_names_its_file_and_line(shell: Shell, keys: st
     write("jobs/a.toml", job("a"))
     write("jobs/b.toml", f'[[jobs]]\nname = "b"\nshell = "true"\n{keys}\n')
     for path in ("jobs", "jobs/b.toml"):
-        assert f"jobs/b.toml:4: job b: {message}" in refusal(shell, "-f", path)
-    assert json.loads(shell("apply", "-f", "jobs", "-o", "json").output)["errors"] == []
+        assert f"jobs/b.toml:4: job b: {message}" in refusal(shell, "-f", path, "--keep")
+    assert json.loads(shell("apply", "-f", "jobs", "--keep", "-o", "json").output)["errors"] == []
 
 
 def test_check_finds_a_cycle_across_files(shell: Shell) -> None:

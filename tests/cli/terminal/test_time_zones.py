@@ -70,7 +70,7 @@ def test_each_job_of_a_file_is_described_in_one_zone(shell: Shell, command):
     jobs = (
         '[[jobs]]\nname = "a"\nschedule = "0 2 * * *"\ntimezone = "Europe/Berlin"\nshell = ":"\n'
         '[[jobs]]\nname = "b"\nschedule = "0 2 * * *"\nshell = ":"\n'
-        '[[jobs]]\nname = "c"\nat = "2020-01-01T00:00:00Z"\nshell = ":"\n'
+        '[[jobs]]\nname = "c"\nat = "2020-01-01T00:00:00Z"\ndone = true\nshell = ":"\n'
     )
     berlin, utc, once = shell.ok(command, "-f", "-", stdin=jobs, TZ=HOST).split("+ ")[1:]
     assert re.search(rf"runs at 02:00 \({OF_JOB}\); next: \S+ 02:00, .* 02:00 {OF_JOB}\n", berlin)

@@ -23,7 +23,6 @@ from peercron.core.queries.alerts.expectations import broken_expectations
 from peercron.core.schedule.calendars import holds, schedule_of
 from peercron.core.schedule.moved_slots import origins_of
 from peercron.core.schedule.slots import latest_slots, mean_period_ms, slots_between
-from peercron.previews.job_preview import longest_gap
 from peercron.views.jobs.explain import explain
 from peercron.views.jobs.explain_slot import explain_slot
 from peercron.views.json_rows import upcoming_slot
@@ -124,7 +123,6 @@ def test_the_first_and_the_last_business_day_run_and_are_shown():
     assert "move 2027-05-01 09:00:00 to 2027-05-03" in " ".join(
         explain_slot(state, row, at("2027-05-01T09:00"), (), None, ())
     )
-    assert longest_gap(row, state.calendars, cluster.now_ms).length_ms == 33 * DAY
     cluster.run_until(at("2027-03-02T00:00"))
     assert (ran(cluster), ran(cluster, "last")) == (["01-04 09", "02-01 09", "03-01 09"], ["01-29 09", "02-26 09"])
     assert len(entries(state)) == 3

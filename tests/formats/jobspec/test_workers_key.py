@@ -7,7 +7,7 @@ import pytest
 import peercron
 from peercron.formats.jobspec.parse import read_job
 from peercron.formats.jobspec.render import render_job
-from peercron.previews.job_preview import notes
+from peercron.previews.job_preview import preview
 from peercron.testing import LocalCluster
 from tests.core.builders import NOW, definition
 from tests.core.worker_builders import with_workers
@@ -40,9 +40,8 @@ def test_the_nodes_of_a_test_cluster_stand_in_for_workers():
         ({"workers": ("web", "db")}, "workers: no worker has joined db;"),
         ({"workers": ("web",), "nodes": ("a",)}, "nodes: there is no worker a in web"),
         ({"workers": ("web",), "where": "dc == 'x'"}, "where: no worker of web matches"),
-        ({"nodes": ("p",)}, "nodes: p is a worker"),
     ],
 )
 def test_a_plan_notes_why_a_job_for_workers_may_not_run(keys, begins):
-    found = list(notes(with_workers("p"), definition(**keys), NOW, new=True))
+    found = preview(with_workers("p"), definition(**keys), NOW, "").get("notes", [])
     assert [note[: len(begins or "")] for note in found] == ([begins] if begins else [])

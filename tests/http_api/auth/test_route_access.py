@@ -282,15 +282,15 @@ async def test_a_session_that_does_not_exist_yet_is_refused_before_it_can_become
 async def test_a_team_is_told_which_advice_needs_an_administrator(by, keys, command):
     await by.admin("PUT /v1/calendars/past", {"days": ["2001-01-01"]})
     of_team, other = await by.shop(f"PUT {LOAD}", JOB | keys), await by.admin("PUT /v1/jobs/load", JOB | keys)
-    assert ["administrator" in note for note in of_team.json["notes"] if command in note] == [True]
-    assert ["administrator" in note for note in other.json["notes"] if command in note] == [False]
+    for answer, is_told in ((of_team, True), (other, False)):
+        texts = answer.json.get("notes") or [answer.json["detail"]]
+        assert ["administrator" in text for text in texts if command in text] == [is_told]
 
 
 @pytest.mark.parametrize(("pool", "is_shared"), [("db", True), ("shop.db", False)])
 async def test_a_team_needs_no_administrator_for_its_own_pool(by, pool, is_shared):
-    notes = (await by.shop(f"PUT {LOAD}", JOB | {"pool": pool})).json["notes"]
-    explained = (await by.shop(f"GET {LOAD}/explain")).text
-    assert ["administrator" in text for text in (*notes, explained) if "pool set" in text] == [is_shared] * 2
+    refused = (await by.shop(f"PUT {LOAD}", JOB | {"pool": pool})).text
+    assert ("pool set" in refused, "administrator" in refused) == (True, is_shared)
     assert (await by.shop(f"PUT /v1/pools/{pool}", {"size": 1})).status == (403 if is_shared else 200)
 
 

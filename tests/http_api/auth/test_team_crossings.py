@@ -53,14 +53,9 @@ async def test_a_person_in_two_teams_prunes_only_the_teams_of_the_files(site, by
 async def test_a_file_has_not_lost_the_ownerless_jobs_of_another_team(site, by):
     await by.admin("POST /v1/apply", file_of("billing/export", "shop/load", "shop/old"))
     for ask, route in ((await caller(site, "read"), "plan"), (by.admin, "apply")):
-        (note,) = (await ask(f"POST /v1/{route}", file_of("shop/load"))).json["notes"]
-        assert ("shop/old" in note, "billing" in note) == (True, False)
-
-
-async def test_a_new_owner_is_linked_only_to_the_jobs_of_its_own_team(site, by):
-    await by.admin("POST /v1/apply", file_of("billing/export", "shop/load", "shop/old", owner="git"))
-    assert "billing" not in (await by.admin("POST /v1/apply", file_of("shop/load", owner="shop.git"))).text
-    assert [job.key for job in site.node.state.jobs.values() if job.linked_owners] == ["shop/old"]
+        assert (await ask(f"POST /v1/{route}", file_of("shop/load"))).status == 200
+        refused = await ask(f"POST /v1/{route}", file_of("shop/load", "shop/new"))
+        assert ("shop/old" in refused.text, "billing" in refused.text) == (True, False)
 
 
 async def test_a_team_edits_its_follower_but_not_what_it_follows(site, by):

@@ -126,7 +126,7 @@ async def test_a_repeated_apply_lists_no_changes_that_it_has_not_made(site: Site
     file = {"version": 1, "owner": "git", "jobs": [{"name": "keep", "every": "1h", "shell": "true"}]}
     first = await site.ask("POST", "/v1/apply?prune=1", file, headers=KEY)
     assert ([each["action"] for each in first.json["changes"]], "repeated" in first.json) == (["create"], False)
-    await site.ask("POST", "/v1/apply", file | {"jobs": [{"name": "later", "shell": "true"}]})
+    await site.ask("POST", "/v1/apply?keep=1", file | {"jobs": [{"name": "later", "shell": "true"}]})
     again = await site.ask("POST", "/v1/apply?prune=1", file, headers=KEY)
     assert again.json == {"changed": 1, "changes": [], "repeated": True}
     assert (await site.get("/v1/jobs/later")).status == 200

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 from tests.repairs.manual_slots import DAY, HOUR, slots_of, text
 from tests.repairs.model import Judge
-from tests.repairs.repositories.commits import NAMES, Commit, definition, repository_of
+from tests.repairs.repositories.commits import Commit, definition, repository_of
 
 #: A deleted job can return for so long; see docs/git.md.
 RETURN_WITHIN = 30 * DAY
@@ -73,14 +73,16 @@ class Run:
         return f"{self.job.name} {text(self.slot)} ({self.id})"
 
 
+def _task(table: dict) -> object:
+    return table["command"], table.get("params", {})
+
+
 class Model(Judge):
     def __init__(self, now: int) -> None:
         super().__init__(now)
         self.jobs: dict[str, Job] = {}
         #: By owner and name.
         self.deleted: dict[tuple[str, str], Job] = {}
-        #: Repository -> the jobs that its files have had, each with whether they have lost it.
-        self.had: dict[str, dict[Job, bool]] = {repository: {} for repository in NAMES}
         self.applies = 0
         self.closed: tuple[str, ...] = ()
         self.owner_of_closed = ""
@@ -122,6 +124,16 @@ class Model(Judge):
         own = [job for job in self.jobs.values() if job.owner == commit.owner]
         return [job for job in own if job.name not in commit.jobs and job not in self.moves(commit).values()]
 
+    def left_running(self, commit: Commit, *, prune: bool, take_over: bool) -> list[Job]:
+        """Return the jobs for which the commit needs --keep."""
+        moves, owners = self.moves(commit), {commit.owner}
+        absent = [job for job in self.jobs.values() if job.name not in commit.jobs and job not in moves.values()]
+        new = [_task(table) for name, table in commit.jobs.items() if name not in (*self.jobs, *moves)]
+        owners |= {job.owner for job in self.jobs.values() if job.name in commit.jobs and not take_over}
+        twins = [job for job in absent if _task(job.table) in new and (job.owner in owners or not commit.owner)]
+        own = self.pruned(commit) if commit.owner else []
+        return [job for job in twins if job not in own] + ([] if prune else own)
+
     def apply(self, commit: Commit, *, prune: bool, take_over: bool, staying: set[str]) -> None:
         """`staying`: the jobs of the commit that stay with another owner."""
         taken = {name: table for name, table in commit.jobs.items() if name not in staying}
@@ -157,8 +169,6 @@ class Model(Judge):
 
     def delete(self, job: Job) -> None:
         self.deleted[job.owner, job.name], job.deleted_at = self.jobs.pop(job.name), self.now
-        for had in self.had.values():
-            had.pop(job, None)
 
     def can_return(self, owner: str, name: str) -> bool:
         return (job := self.deleted.get((owner, name))) is not None and self.now - job.deleted_at <= RETURN_WITHIN

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from peercron.cli.jobs import jobs_toml
-from peercron.core.apply.jobs import job_files
 from peercron.core.apply.slots import backfill_reviews
 from peercron.core.queries.jobs import deleted_jobs, owners, statuses
 from peercron.core.queries.runs import params as run_params
 from peercron.core.queries.runs.lookups import entries_of
 from peercron.node.history import backfill_slots
+from peercron.previews.job_files import absent_jobs
 from tests.repairs.mutants import Mutant
 from tests.repairs.repositories import scenes
 
@@ -76,23 +75,11 @@ MUTANTS = {
         "a join runs for each slot",
         scenes.a_join_gets_a_last_step,
     ),
-    "13: the command line drops the notes on the whole file": Mutant(
-        jobs_toml.print_changes,
-        lambda real, options, changes, notes=(): real(options, changes),
-        "a job that has left its file is named",
-        scenes.a_job_leaves_a_file_without_an_owner,
-    ),
-    "13: the command line drops the note of an unchanged calendar": Mutant(
-        jobs_toml.print_changes,
-        lambda real, options, changes, notes=(): real(options, [each for each in changes if each["job"]], notes),
-        "an effect, or a note",
-        scenes.the_other_team_edits_its_export,
-    ),
-    "13: the cluster forgets the former owner of a file": Mutant(
-        job_files.store_file_links,
-        lambda *args: None,
-        "a job that has left its file is named",
-        scenes.a_renamed_owner_leaves_a_job_behind,
+    "13: a job leaves its file in silence": Mutant(
+        absent_jobs.refuse_absent_jobs,
+        lambda real, *args, keep: real(*args, keep=True),
+        "no job stays without --keep",
+        scenes.a_job_leaves_its_file,
     ),
     "14: a file takes back a job that was copied": Mutant(
         owners.former_owners,

@@ -1,14 +1,14 @@
 """The rule of `apply`, checked on what the command line prints. It goes on from `tests.repairs.repositories.model`.
 
-13. After an `apply` with exit 0, everything in the files has its effect, or a note says why not. Everything that these
-    files had before, and that still runs, is named. `plan` and the API give the same notes.
+13. `apply` refuses files that would leave a job of their owner, or the twin of a new job, running without --keep.
+    After an `apply` with exit 0, everything in the files has its effect, or a note says why not. `plan` and the API
+    give the same notes.
 14. A job that the other repository has copied stays there. The revert of a renamed owner brings all jobs back.
 """
 
 from __future__ import annotations
 
 import re
-import shlex
 from typing import NamedTuple
 
 from tests.repairs.repositories.commits import Commit
@@ -19,10 +19,6 @@ class Note(NamedTuple):
     #: The job or calendar under which it stands, or "" for a note on the whole file.
     subject: str
     text: str
-
-    @property
-    def commands(self) -> list[list[str]]:
-        return [shlex.split(each) for each in re.findall(r"`peercron ([^`]+)`", self.text)]
 
 
 def printed_notes(output: str) -> list[Note]:
@@ -78,19 +74,3 @@ def check_rule(model: Model, commit: Commit, notes: list[Note]) -> None:
         model.check(
             bool(job.pause) == bool(table.get("paused")) or has_note(name, "pause"), "an effect, or a note", name
         )
-    if commit.closed not in ((), model.closed):
-        model.check(has_note("calendar closed", "days"), "an effect, or a note", "closed")
-        model.seen["the edit of a foreign calendar is noted"] += 1
-    had = model.had[commit.repository]
-    for words in [words for note in notes if not note.subject for words in note.commands if words[:2] == ["job", "rm"]]:
-        foreign = [name for name in words[2:] if model.jobs[name].owner != commit.owner]
-        model.check(not foreign, "no command deletes the jobs of another owner", words)
-    named = {word for note in notes if not note.subject for word in re.findall(r"\w+", note.text)}
-    for job in [job for job in had if job.name not in commit.jobs and model.jobs.get(job.name) is job]:
-        if job.repository != commit.repository and had[job]:
-            continue  # the note was given, and the other repository has the job
-        model.check(job.name in named, "a job that has left its file is named", f"{job.name}: {notes}")
-        model.seen["a job of no owner is named" if not job.owner else "a job of the owner is named"] += 1
-        model.seen["a job of a former owner is named"] += job.owner != commit.owner
-        had[job] = True
-    had |= {model.jobs[name]: False for name in commit.jobs}

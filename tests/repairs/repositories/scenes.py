@@ -52,21 +52,9 @@ def a_former_name_goes_to_the_other_team(story: Story) -> None:
     _apply(story, _job("sweep", moved_from="tidy"))
 
 
-def a_job_leaves_a_file_without_an_owner(story: Story) -> None:
-    _apply(story, _job("tidy"), _job("backup"), owner="")
-    _apply(story, _job("backup"), owner="")
-
-
-def the_other_team_edits_its_export(story: Story) -> None:
-    _apply(story, _job("pay"))
-    story.push(Commit("crm", {"parcels": _job("parcels")}))
-    story.edit_export("crm")
-
-
-def a_renamed_owner_leaves_a_job_behind(story: Story) -> None:
+def a_job_leaves_its_file(story: Story) -> None:
     _apply(story, _job("tidy"), _job("backup"))
-    for _ in range(2):
-        _apply(story, _job("backup"), owner="shop-2")
+    story.apply(Commit("shop", {"backup": _job("backup")}), prune=False)
 
 
 def the_other_team_copies_a_job(story: Story) -> None:

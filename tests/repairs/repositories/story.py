@@ -136,6 +136,11 @@ class Story:
         document, options = tomllib.loads(file), ["-f", "-", *["--prune"] * prune, *["--take-over"] * take_over]
         query = f"?prune={int(prune)}" + "&take_over=1" * take_over
         status, plan = self.cluster.request("POST", f"plan{query}", document)
+        if left := model.left_running(commit, prune=prune, take_over=take_over):
+            model.check(status >= 300, "no job stays without --keep", [job.name for job in left])
+            self.did("a job of the owner needs --keep" if commit.owner else "a twin needs --keep")
+            prune, options = False, ["-f", "-", "--keep", *["--take-over"] * take_over]
+            status, plan = self.cluster.request("POST", "plan?keep=1" + "&take_over=1" * take_over, document)
         names = model.overwritten(commit)
         if status >= 300:
             is_bad = self.is_bad_rename(commit) or (prune and self.prunes_upstream(commit))
@@ -172,6 +177,14 @@ class Story:
             ]
             is_doubled = any(table["command"] == job.table["command"] for table in former)
             if is_doubled and job not in self.model.moves(commit).values():
+                return True
+        for name, table in commit.jobs.items():
+            is_new = name not in (*jobs, *self.model.moves(commit)) and not self.model.can_return(commit.owner, name)
+            if (
+                is_new
+                and (old := table.get("moved_from"))
+                and (old in jobs or self.model.can_return(commit.owner, old))
+            ):
                 return True
         return any(job in busy or name in self.model.jobs for name, job in self.model.moves(commit).items())
 
@@ -243,9 +256,6 @@ class Story:
             is_forgotten = self.chance(0.4)
             table = without(table, "moved_from") if is_forgotten else table
             self.push(commit.only(commit.jobs.keys() - {"tidy"}).with_job(table))
-            if is_forgotten and self.chance(0.7):
-                self.wait()
-                self.follow_advice("shop")
         elif "sweep" in commit.jobs:  # the name is free now
             self.push(self.commits["crm"][-1].with_job(self.author.job("tidy")))
 
@@ -295,52 +305,8 @@ class Story:
         commit = self.commits[repository][-1] if repository else self.head()
         for note in self.some(self.notes[commit.repository]):
             self.notes[commit.repository] = []
-            if "to rename that job instead" in note.text:
-                self.rename_late(commit, note)
-            elif "take it back with --take-over" in note.text and self.apply(commit, take_over=True):
+            if "take it back with --take-over" in note.text and self.apply(commit, take_over=True):
                 self.did("advice: take over")
-            elif "in none of these files" in note.text and note.commands[0][:2] == ["job", "rm"]:
-                self.remove(note.commands[0])
-            elif found := re.search("which stay: ([^;]+);", note.text):
-                self.remove(["job", "rm", *found[1].split(", ")])
-
-    def remove(self, command: list[str]) -> None:
-        """Delete the jobs of a command, if no file has them by now, and no other job follows them."""
-        names, jobs = set(command[2:]), self.model.jobs
-        needed = {name for commits in self.commits.values() for name in commits[-1].jobs}
-        needed |= {name for job in jobs.values() if job.name not in names for name in job.table.get("after", ())}
-        if names <= jobs.keys() - needed:
-            self.enter_advice(command)
-            self.did("advice: job rm")
-
-    def enter_advice(self, command: list[str]) -> None:
-        for name in command[2:]:
-            self.model.delete(self.model.jobs[name])
-        self.model.check(self.enter(*command).exit_code == 0, "an advice works", command)
-
-    def rename_late(self, commit: Commit, note: Note) -> None:
-        model, new, old = self.model, note.subject, re.findall(r'moved_from = "(\w+)"', note.text)[0]
-        job = model.jobs.get(old) or model.deleted.get((commit.owner, old))
-        owners = {each.owner for each in (job, model.jobs.get(new)) if each is not None}
-        if (
-            new not in commit.jobs
-            or new not in model.jobs
-            or old in commit.jobs
-            or job is None
-            or owners != {commit.owner}
-        ):
-            return  # the files or the cluster have moved on
-        table = without(commit.jobs[new], "moved_from") | {"name": old}
-        self.apply(commit.only(commit.jobs.keys() - {new}).with_job(table), prune=not note.commands)
-        if note.commands and new in model.jobs:
-            self.enter_advice(note.commands[0])
-        self.cluster.settle()
-        is_idle = model.jobs.get(old) is job and all(run.job is not job for run in model.live.values())
-        commit = commit.with_job(commit.jobs[new] | {"moved_from": old})
-        if is_idle and not model.overwritten(commit):
-            model.check(self.apply(commit) and model.jobs[new] is job, "an advice works", note)
-            self.commits[commit.repository].append(commit)
-            self.did("advice: moved_from")
 
     def revert(self) -> None:
         for commit in self.some(filter(self.is_recognizable, self.commits[self.head().repository][-3:-1])):

@@ -26,9 +26,9 @@ SITUATIONS = """
     moved_from names a job of the other owner, a repair has a new default, a repair has given params,
     a step inherits a default, a waiting slot is excluded, a join runs, a job takes an item, a rename is reverted,
     follow report: backfill, follow report: retry_run, follow report: retry_flow,
-    apply without prune, a job of the owner is named, a job of no owner is named, a job of a former owner is named,
+    apply without prune, a job of the owner needs --keep,
     a copied job stays, a renamed owner is reverted, an exported calendar is edited,
-    the edit of a foreign calendar is noted, advice: job rm, advice: take over, advice: moved_from
+    advice: take over
 """
 
 

@@ -44,7 +44,7 @@ def test_a_job_whose_calendar_has_run_out_has_no_next_slot_and_a_warning():
     found = calendar_trouble(state, job, FRIDAY)
     assert (found.severity, found.check) == (Severity.WARNING, "calendar_ended")
     assert "has no day after 2026-12-24" in found.what
-    assert any("no day after" in note for note in preview(state, job.definition, FRIDAY, "", new=True)["notes"])
+    assert any("no day after" in note for note in preview(state, job.definition, FRIDAY, "")["notes"])
 
 
 @pytest.mark.parametrize(("last", "check"), [("2027-01-24", "calendar_ends"), ("2027-01-25", None)])
@@ -61,7 +61,7 @@ def test_a_schedule_that_only_meets_excluded_days_has_a_warning():
 
 def test_the_preview_of_a_frequent_job_reaches_across_excluded_days():
     state, job = with_calendar(("2026-12-25..2027-01-06",), "exclude", EveryTrigger(1_000))
-    assert preview(state, job.definition, FRIDAY, "", new=True)["next"][0] == "2027-01-07T00:00:00+00:00"
+    assert preview(state, job.definition, FRIDAY, "")["next"][0] == "2027-01-07T00:00:00+00:00"
 
 
 def test_days_at_the_end_of_all_dates_raise_nothing():

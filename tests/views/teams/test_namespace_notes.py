@@ -20,7 +20,6 @@ from peercron.views.teams.namespace_notes import (
     notes_on_namespace,
     notes_on_removal,
     notes_on_restore,
-    notes_on_token,
 )
 from tests.core.apply.administration.test_namespace_purges import state as state
 from tests.core.apply.administration.test_namespace_purges import token
@@ -38,7 +37,7 @@ def test_the_first_settings_name_jobs_tokens_and_neighbours(state):
     done(state, token("new-ci", confined=((Scope.JOBS, "new"),)))
     notes = notes_on_namespace(state, Namespace("new", workers=("web",), pools=("db",), channels=("mail",)))
     assert has_all(notes, "runs of new/a lose", "run new/b,", "channel of new/a", "token new-ci", "with lab.eu, lab")
-    assert has_all(notes, "tokens of default/c,", "no pool db", "no channel mail")
+    assert has_all(notes, "tokens of default/c,")
 
 
 def test_unchanged_settings_get_no_note_and_lost_entries_one_each(state):
@@ -83,10 +82,8 @@ def test_a_team_sees_no_event_from_before_the_purge_of_its_name(state):
     assert [visible_event(sight, each) for each in events] == [None, *events[1:]]
 
 
-def test_a_token_and_a_job_get_notes_on_their_namespace(state):
-    scopes = [(Scope.JOBS, "lab"), (Scope.JOBS, "default"), (Scope.READ, "lba")]
-    assert has_all(notes := notes_on_token(state, scopes), "default has no settings", "lba does not exist")
-    assert (len(notes), len(list(notes_on_hosts(state, definition(namespace="lab"))))) == (2, 1)
+def test_a_job_outside_the_workers_of_its_team_gets_a_note(state):
+    assert len(list(notes_on_hosts(state, definition(namespace="lab")))) == 1
 
 
 def test_a_job_that_leaves_a_team_names_the_receivers_that_it_keeps(state):

@@ -1,4 +1,4 @@
-"""Says what imported jobs lack until the service names their users: the user itself, sudo, variables and limits."""
+"""Says what imported jobs lack until the service names their users: the user itself, variables and limits."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from peercron.cli.jobs.crontab import pam_settings
-from peercron.system.host.job_users import FILE, SERVICE_USER, calls_sudo, install_command, is_named
+from peercron.system.host.job_users import FILE, SERVICE_USER, install_command, is_named
 
 
 def notes_on_users(
@@ -23,13 +23,10 @@ def notes_on_users(
     """
     lacking = [job for job in jobs if not is_named(job.get("user", SERVICE_USER), named)]
     wanted: set[str] = set()
-    if runs_as != "root":
-        if others := sorted({job["user"] for job in lacking if job.get("user", runs_as) != runs_as}):
-            yield f"jobs with the user {' or '.join(others)} fail, unless the service names the user or runs as root"
-            wanted.update(others)
-        if any("user" not in job and calls_sudo(_command(job)) for job in lacking):
-            yield f"jobs without a user cannot call sudo in the sandbox of the service, unless it names {SERVICE_USER}"
-            wanted.add(SERVICE_USER)
+    others = sorted({job["user"] for job in lacking if job.get("user", runs_as) != runs_as})
+    if others and runs_as != "root":
+        yield f"jobs with the user {' or '.join(others)} fail, unless the service names the user or runs as root"
+        wanted.update(others)
     if not of_this_host and wanted:
         yield "only jobs of named users get /etc/environment and the limits of PAM, from the host that runs them"
     for user in sorted({job.get("user", "") for job in lacking}) if of_this_host else ():
@@ -40,10 +37,6 @@ def notes_on_users(
     if wanted:
         command = install_command([*named, *sorted(wanted)])  # it replaces the list, and hosts have different ones
         yield f"on each host that may run these jobs, with the users in its {FILE} added: {command}"
-
-
-def _command(job: dict[str, Any]) -> str:
-    return str(job.get("shell") or " ".join(job.get("command", ())))
 
 
 def _lacks(jobs: Sequence[dict[str, Any]], user: str) -> str:

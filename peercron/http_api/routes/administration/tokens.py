@@ -24,7 +24,6 @@ from peercron.http_api.parsing.request_parameters import fresh_state
 from peercron.http_api.responses.errors import BadRequest
 from peercron.http_api.writes.commit import commit
 from peercron.views import json_rows as views
-from peercron.views.teams.namespace_notes import notes_on_token
 
 FIRST_TOKEN: Final = (
     "the first token of a cluster is created by the client: send its SHA-256 here, and the token itself in the header "
@@ -61,8 +60,7 @@ async def create_token(request: web.Request, body: api.AddTokenBody) -> api.Toke
     )
     if not node_of(request).access().required and not _is_shown(request, command.digest) and not is_root(request):
         raise ConfigError([Problem("digest", FIRST_TOKEN)])
-    made = await _create(request, command, token)
-    return made | {"notes": notes} if (notes := notes_on_token(node_of(request).state, confined)) else made
+    return await _create(request, command, token)
 
 
 @serves(api.CREATE_PERSONAL)

@@ -57,9 +57,9 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
         if _is_filtered(query):
             resources = await _chosen_resources(resources, jobs, query)
     head = render_head(await list_cooperatively(job.definition for job in jobs))
-    is_subset = query.name is None and "owner" in head and (query.namespace, query.tag) != (None, None)
+    is_subset = "owner" in head and (query.name, query.namespace, query.tag) != (None, None, None)
     if is_subset and len(await chosen_jobs(state, None, head["owner"], None)) > len(jobs):
-        del head["owner"]  # with it, --prune would delete the owner's other jobs
+        del head["owner"]  # with it, the file would claim to have all jobs of the owner
     sections = {
         key: (_exported_resource(request, each, query, head.get("owner", "")) for each in entries)
         for key, entries in by_section(resources).items()

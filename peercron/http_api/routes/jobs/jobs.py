@@ -11,6 +11,8 @@ from urllib.parse import quote
 
 from aiohttp import web
 
+from peercron.access.rights import rights_for_plan
+from peercron.core.apply.jobs.jobs import find
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import DeleteJob, FailBack, MoveJob, PauseJob, PutJob, ResumeJob
@@ -44,6 +46,7 @@ from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_job
 from peercron.formats.jobspec.schedules.in_words import schedule_in_words
 from peercron.http_api.auth.auth import caller_of
+from peercron.http_api.auth.definition_access import authorize_definition
 from peercron.http_api.auth.rights import rights_of
 from peercron.http_api.auth.visible_node import check_readable, fresh_visible_state, visible_node
 from peercron.http_api.endpoints import Reply, serves
@@ -63,14 +66,9 @@ from peercron.http_api.routes.monitoring.status import end_of_pause
 from peercron.http_api.writes.commit import commit, earlier_result
 from peercron.node.history.merged_runs import merged_ledger, merged_runs
 from peercron.overview.jobs.next_slots import next_slot_of
-from peercron.previews.job_files.revert_preview import (
-    note_on_return,
-    notes_on_dropped_keys,
-    notes_on_namesake,
-    owners_of_deleted_jobs,
-)
+from peercron.previews.job_files.revert_preview import note_on_return, notes_on_dropped_keys
 from peercron.previews.job_preview import notes_on_edit, preview
-from peercron.previews.job_users import notes_on_user
+from peercron.previews.unworkable_jobs import problems_of_job
 from peercron.system.cooperative_iteration import filter_cooperatively, list_cooperatively
 from peercron.views import json_rows
 from peercron.views.jobs.explain import explain
@@ -225,7 +223,7 @@ async def patch_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     patch = await json_body(request)
     job = find_job(await fresh_state(request), job_key(request))
     if await earlier_result(request) is not None:  # the patch may no longer fit the job
-        return await _saved_job(request, job.key, new=False, status=200, located=False)
+        return await _saved_job(request, job.key, status=200, located=False)
     revision = expected_revision(request)
     present = render_job(job.definition)
     if isinstance(patch, dict) and "declared_params" in patch:
@@ -250,6 +248,7 @@ async def move_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     else:
         spec = _read_body(request, body if request.content_type == api.TOML else _without_view_fields(body))
         spec = await fresh_own_spec(request, spec, key)
+        await refuse_unworkable_job(request, spec, key)
         wanted = spec.definition
         command = MoveJob(key, wanted.namespace, wanted.name, revision, wanted, spec.paused, spec.status)
     new_key = f"{command.namespace}/{command.name}"
@@ -262,7 +261,7 @@ async def move_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
         raise NameTaken(refused.detail) from None
     state = node_of(request).state
     notes = notes_on_move(state, key, find_job(state, new_key).definition) if command.definition is None else []
-    return await _saved_job(request, new_key, new=False, status=200, located=True, more_notes=notes)
+    return await _saved_job(request, new_key, status=200, located=True, more_notes=notes)
 
 
 def _read_body(request: web.Request, body: Any) -> JobSpec:
@@ -303,6 +302,7 @@ async def _put_job(
     request: web.Request, spec: JobSpec, *, revision: int | None, status: int = 200, minds_owner: bool = False
 ) -> Reply[api.JobView]:
     spec = await fresh_own_spec(request, spec)
+    await refuse_unworkable_job(request, spec, spec.key)
     state = node_of(request).state
     uid, now_ms = state.job_uids.get(spec.key, ""), request.app[CLOCK].wall_ms()
     notes = notes_on_edit(state, uid, spec.definition, now_ms)
@@ -311,19 +311,34 @@ async def _put_job(
     done = await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status, minds_owner))
     if uid == f"{done.index:x}":  # an earlier try of this request has created the job
         status = 201
-    reply = await _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
+    reply = await _saved_job(request, spec.key, status=status, located=status == 201)
     if notes:
         reply.body["notes"] = [*notes, *reply.body.get("notes", ())]
     return reply
+
+
+async def refuse_unworkable_job(request: web.Request, spec: JobSpec, replaced_key: str, path: str = "") -> None:
+    """Raise ConfigError if the job cannot work in this cluster. `path` stands before the key of each problem."""
+
+    def problems() -> list[Problem]:
+        state, now_ms = visible_node(request).state, request.app[CLOCK].wall_ms()
+        found = problems_of_job(state, spec, find(state, replaced_key), node_of(request).status(), now_ms)
+        return [Problem(path + each.path, each.message) for each in found]
+
+    if not problems():
+        return
+    state = await fresh_state(request)  # another node may have created the pool just now
+    if await earlier_result(request) is None and (found := problems()):
+        rights = rights_for_plan(rights_of(request), [spec.definition.namespace])
+        authorize_definition(request, state, rights, spec.definition)  # a team must not learn what others have
+        raise ConfigError(found)
 
 
 def as_new_job(state: ClusterState, spec: JobSpec, now_ms: int) -> tuple[str, list[str]]:
     """Return the uid of the deleted job that a spec with a free name brings back, or "", and notes on that."""
     if (deleted := returning_job(state, spec.definition, now_ms, is_applied=False, is_file=False)) is not None:
         return deleted.job.uid, _notes_on_return(deleted, spec, now_ms)
-    if returning_job(state, spec.definition, now_ms, is_applied=False) is not None:
-        return "", ["this is a new job, without the history of the deleted job, which had another task"]
-    return "", notes_on_namesake(spec.definition, owners_of_deleted_jobs(state, now_ms, spec.key))
+    return "", []
 
 
 def _notes_on_return(deleted: DeletedJob, spec: JobSpec, now_ms: int) -> list[str]:
@@ -334,26 +349,21 @@ def _notes_on_return(deleted: DeletedJob, spec: JobSpec, now_ms: int) -> list[st
 
 
 async def _saved_job(
-    request: web.Request, key: str, *, new: bool, status: int, located: bool, more_notes: Sequence[str] = ()
+    request: web.Request, key: str, *, status: int, located: bool, more_notes: Sequence[str] = ()
 ) -> Reply[api.JobView]:
     """Return the response to a change of a definition. `located`: it has the header Location."""
     state = visible_node(request).state
     job = find_job(state, key)
     view, about = (
         _job_view(request, state, job),
-        preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new),
+        preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid),
     )
     if "in_words" in about:
         view["in_words"] = about["in_words"]
-    etag = revision_etag(job.revision)
-    if notes := [
-        *more_notes,
-        *about.get("notes", ()),
-        *notes_on_user(job.definition, node_of(request).status()),
-    ]:
+    if notes := [*more_notes, *about.get("notes", ())]:
         view["notes"] = notes
     location = {"Location": f"/v1/jobs/{quote(key, safe='')}"} if located else {}
-    return Reply(view, status=status, headers=etag | location)
+    return Reply(view, status=status, headers=revision_etag(job.revision) | location)
 
 
 @serves(api.DELETE)

@@ -39,15 +39,17 @@ from peercron.http_api.parsing.request_parameters import (
     own_key,
 )
 from peercron.http_api.parsing.short_names import own_document, own_spec
-from peercron.http_api.routes.jobs.jobs import as_new_job
+from peercron.http_api.routes.jobs.jobs import as_new_job, refuse_unworkable_job
+from peercron.http_api.writes.commit import was_committed_before
 from peercron.http_api.writes.jobs_toml_commit import commit_job_file
 from peercron.previews.authors import Author
 from peercron.previews.draft_preview import DRAFT_RUNS_SHOWN, draft_details
+from peercron.previews.job_files.absent_jobs import refuse_absent_jobs
 from peercron.previews.job_files.job_file_changes import (
     difference,
     job_changes,
     note_waiting_runs,
-    notes_of_lost_answer,
+    refuse_unworkable_jobs,
 )
 from peercron.previews.job_files.job_file_owners import fitted_to_owners
 from peercron.previews.job_files.job_file_resources import (
@@ -55,9 +57,8 @@ from peercron.previews.job_files.job_file_resources import (
     resource_changes,
     without_kept_resources,
 )
-from peercron.previews.job_files.rename_preview import reverted_name
+from peercron.previews.job_files.revert_preview import reverted_name
 from peercron.previews.job_preview import preview
-from peercron.previews.job_users import notes_on_user
 from peercron.system.cooperative_iteration import filter_cooperatively, iterate_cooperatively, list_cooperatively
 from peercron.views.missing_members import with_missing_members
 from peercron.views.name_lists import first_names
@@ -77,15 +78,16 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     if query.draft:
         return {"changes": [await _plan_draft(request, query)]}
     request = request.clone(client_max_size=FILE_BYTES_MAX)
-    document = await _read_document(request, query.prune)
+    document = await _read_document(request, query)
     state = await fresh_state(request)
     document, kept = without_kept_resources(_author(request), state, document)
-    document, command = await _for_cluster(request, state, document, query)
+    document, command, of_tasks = await _for_cluster(request, state, document, query)
     rights = rights_for_plan(rights_of(request), (each.namespace for each in command.definitions))
     command = await authorize_file(request, state, rights, command)
     refuse_newer_keys(state, command)
     owned = await _owned_jobs(state, command)
-    document, command, notes, job_notes = await fitted_to_owners(_author(request), document, command)
+    document, command, of_owners = await fitted_to_owners(_author(request), document, command)
+    await _refuse_by_state(request, state, document, command, keep=query.keep)
     await asyncio.sleep(0)
     current = (state.jobs[job.uid] for job in owned if job.uid in state.jobs)
     checks = checks_of_file(state, command, current, checked=True)
@@ -95,10 +97,12 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     if detail := objection(state, command):
         raise Refused("unsupported", with_missing_members(state, words(detail)))
     await asyncio.sleep(0)
-    answer: api.Plan = {"changes": await job_changes(_author(request), state, document, owned, command, job_notes)}
+    answer: api.Plan = {
+        "changes": await job_changes(_author(request), state, document, owned, command, of_tasks | of_owners)
+    }
     if document.resources or kept:
         answer["resource_changes"] = await resource_changes(_author(request), state, document.resources, command) + kept
-    return answer | {"notes": notes} if notes else answer
+    return answer
 
 
 async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
@@ -116,6 +120,7 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
         raise Refused(refused.code.value, words(refused.detail), reason=refused.detail)
     if detail := objection(state, command):
         raise Refused("unsupported", with_missing_members(state, words(detail)))
+    await refuse_unworkable_job(request, spec, job.key if job is not None else spec.key, path="jobs[0].")
     now_ms, uid = request.app[CLOCK].wall_ms(), job.uid if job is not None else ""
     change = (
         difference(_author(request), job, spec, now_ms)
@@ -123,15 +128,11 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
         else api.Change(job=spec.key, action="create")
     )
     previewed: api.Preview = change
-    previewed.update(
-        preview(visible_node(request).state, spec.definition, now_ms, uid, new=job is None, runs=DRAFT_RUNS_SHOWN)
-    )
+    previewed.update(preview(visible_node(request).state, spec.definition, now_ms, uid, runs=DRAFT_RUNS_SHOWN))
     detailed: api.Draft = change
     hides = job is not None and rights_of(request).hides_values(job.definition.namespace)
     detailed.update(await draft_details(state, spec, job, now_ms, query.timezone, hides_values=hides))
     note_waiting_runs(state, job, spec, change)
-    if more := list(notes_on_user(spec.definition, node_of(request).status())):
-        change["notes"] = [*change.get("notes", ()), *more]
     on_return = as_new_job(state, spec, now_ms)[1] if job is None and spec.key not in state.job_uids else []
     if on_return:
         change["notes"] = [*on_return, *change.get("notes", ())]
@@ -145,38 +146,50 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     The calendars, pools, channels and namespaces of the file change in the same step, and are never deleted. A new or
     changed channel or namespace needs the scope admin. Fails with `conflict` if the file changes what another owner
     has. With the scope in some namespaces, only jobs there are pruned.
+
+    Without ?prune=1 or ?keep=1, the file must have all jobs of its owner, and no new job may have the task of a job
+    that the file lacks.
     """
     request = request.clone(client_max_size=FILE_BYTES_MAX)
-    document = await _read_document(request, query.prune)
+    document = await _read_document(request, query)
     state = await fresh_state(request)
     document, kept = without_kept_resources(_author(request), state, document)
-    document, command = await _for_cluster(request, state, document, query)
+    document, command, of_tasks = await _for_cluster(request, state, document, query)
     command = await authorize_file(request, state, rights_of(request), command)
     _authorize_resources(request, command.resources)
     refuse_newer_keys(state, command)
     owned = await _owned_jobs(state, command)
-    document, command, notes, job_notes = await fitted_to_owners(_author(request), document, command)
-    changes = await job_changes(_author(request), state, document, owned, command, job_notes)
+    document, command, of_owners = await fitted_to_owners(_author(request), document, command)
+    if not await was_committed_before(request):  # an earlier try has passed these checks
+        await _refuse_by_state(request, state, document, command, keep=query.keep)
+    changes = await job_changes(_author(request), state, document, owned, command, of_tasks | of_owners)
     of_resources = await resource_changes(_author(request), state, document.resources, command) + kept
     planned_index = node_of(request).state.index
     done = await commit_job_file(request, command)
     answer: api.Applied = {"changed": int(done.value or 0), "changes": changes}
-    if notes:
-        answer["notes"] = notes
     # An earlier try of this request has made the changes. The plan above was made after them, so it cannot list them.
     if done.index <= planned_index:
-        if lost := await notes_of_lost_answer(_author(request), state, document, changes, of_resources):
-            answer["notes"] = [*lost, *notes]
         return answer | {"changes": [], "repeated": True}
     return answer | {"resource_changes": of_resources} if of_resources else answer
 
 
-async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
+async def _refuse_by_state(
+    request: web.Request, state: ClusterState, document: JobsDocument, command: ApplyJobs, *, keep: bool
+) -> None:
+    """Raise ConfigError for a file that the state machine would accept, but that would not work as written."""
+    author = _author(request)
+    await refuse_absent_jobs(author.visible_state, document, command, author.clock.wall_ms(), keep=keep)
+    await refuse_unworkable_jobs(author, state, document)
+
+
+async def _read_document(request: web.Request, query: api.PruneQuery) -> JobsDocument:
     """Return the job file in the body."""
+    if query.prune and query.keep:
+        raise ConfigError([Problem("keep", "cannot be combined with prune, which deletes the jobs that it would keep")])
     body = await json_or_toml(request)
     more_owners = _read_owners(body.get("more_owners", [])) if isinstance(body, dict) else ()
     document = replace(await _read_cooperatively(own_document(request, body)), more_owners=more_owners)
-    if prune and not document.owner:
+    if query.prune and not document.owner:
         # Without an owner, pruning would delete jobs that other people created by hand.
         rule = "required with prune, which deletes the jobs of this owner that are not in the file"
         raise ConfigError([Problem("owner", f'{rule}; begin the file with a line like owner = "ops/jobs.git"')])
@@ -193,14 +206,15 @@ def _read_owners(owners: object) -> tuple[str, ...]:
 
 async def _for_cluster(
     request: web.Request, state: ClusterState, document: JobsDocument, query: api.PruneQuery
-) -> tuple[JobsDocument, ApplyJobs]:
-    """Return the document as far as it applies to the present jobs, and its command."""
+) -> tuple[JobsDocument, ApplyJobs, dict[str, str]]:
+    """Return the document as far as it applies to the present jobs, its command, and notes on that by job key."""
+    notes = dict[str, str]()
     specs = (own_spec(request, state, spec) for spec in document.specs)
-    specs = (spec_for_level(state, _with_own_task(state, spec)) for spec in specs)
+    specs = (_for_level(state, _with_own_task(state, spec, notes), notes) for spec in specs)
     document = replace(document, specs=tuple(await list_cooperatively(specs)))
     document = await _with_reverted_moves(visible_node(request).state, document)
     needed = needed_resources(_author(request), state, document.resources)
-    return document, apply_command(replace(document, resources=needed), query.prune, take_over=query.take_over)
+    return document, apply_command(replace(document, resources=needed), query.prune, take_over=query.take_over), notes
 
 
 async def _with_reverted_moves(state: ClusterState, document: JobsDocument) -> JobsDocument:
@@ -223,13 +237,22 @@ async def _with_reverted_moves(state: ClusterState, document: JobsDocument) -> J
     return replace(document, specs=tuple(await list_cooperatively(specs))) if moves else document
 
 
-def _with_own_task(state: ClusterState, spec: JobSpec) -> JobSpec:
+def _for_level(state: ClusterState, spec: JobSpec, notes: dict[str, str]) -> JobSpec:
+    """Return the job as the cluster stores it. A file that 0.7.0 accepts must not fail during the upgrade."""
+    if (stored := spec_for_level(state, spec)) is not spec:
+        notes[spec.key] = 'overlap: "forbid" is stored only when all members run 0.8.0; apply the job again then'
+    return stored
+
+
+def _with_own_task(state: ClusterState, spec: JobSpec, notes: dict[str, str]) -> JobSpec:
     """Keep the task of an application's job, so that an older export does not undo what it has declared."""
     job = find(state, spec.key) if isinstance(spec.definition.task, ApplicationTask) else None
     if job is None or not is_application_job(job):
         return spec
     if job.definition.description.strip() == spec.definition.description:  # a file cannot have the blanks around it
         spec = replace(spec, definition=replace(spec.definition, description=job.definition.description))
+    if job.definition.task != spec.definition.task:
+        notes[spec.key] = "application: the job keeps what its application has declared; delete it first to change that"
     return replace(spec, definition=replace(spec.definition, task=job.definition.task))
 
 

@@ -22,6 +22,7 @@ from peercron.formats.api.jobs import JobDefinition
 from peercron.formats.jobspec.differences import difference
 from peercron.formats.jobspec.hidden_values import with_hidden_passwords
 from peercron.formats.jobspec.jobs_toml import to_toml
+from peercron.formats.jobspec.parse import JobSpec
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_document, render_job
 from peercron.http_api.auth.definition_access import authorize_edit
@@ -32,7 +33,7 @@ from peercron.http_api.interfaces import CLOCK, node_of
 from peercron.http_api.parsing.preconditions import expected_revision
 from peercron.http_api.parsing.request_parameters import fresh_state
 from peercron.http_api.responses.response import encoded_list, revision_etag
-from peercron.http_api.routes.jobs.jobs import find_job, job_key, shown_job
+from peercron.http_api.routes.jobs.jobs import find_job, job_key, refuse_unworkable_job, shown_job
 from peercron.http_api.writes.commit import commit
 from peercron.node.history.revisions import RunCounts, count_runs_by_revision
 from peercron.previews.job_preview import preview
@@ -96,8 +97,11 @@ async def roll_back_job(request: web.Request, body: api.RollbackBody) -> Reply[a
     The definition is checked as in an edit. With If-Match, the job must still have that revision.
     """
     command = RollBackJob(job_key(request), body.number or 0, expected_revision(request))
+    state = await fresh_state(request)
+    if not isinstance(found := plan_rollback(state, command), RefusedCommand):
+        await refuse_unworkable_job(request, JobSpec(found[2]), command.key)
     if body.dry_run:
-        result = _planned_rollback(request, await fresh_state(request), command)
+        result = _planned_rollback(request, state, command)
     else:
         done = await commit(request, command)
         result = _finished_rollback(request, command, int(done.value or 0), is_new=done.value == done.index)
@@ -145,7 +149,7 @@ def _finished_rollback(request: web.Request, command: RollBackJob, index: int, *
 
 def _notes(request: web.Request, job: Job, definition: Definition) -> list[str]:
     now_ms = request.app[CLOCK].wall_ms()
-    return preview(visible_node(request).state, definition, now_ms, job.uid, new=False).get("notes", [])
+    return preview(visible_node(request).state, definition, now_ms, job.uid).get("notes", [])
 
 
 def _kept_revision(state: ClusterState, job: Job, number: int) -> Revision:

@@ -384,7 +384,7 @@ def test_new_jobs_can_be_added_paused(shell: Shell, tab: Path) -> None:
     ("runs_as", "args", "warning"),
     [
         ("root", (), "The jobs run as root, the user of node n1. To choose another user: --user NAME"),
-        ("svc", ("--user", "ann"), "jobs with the user ann fail, unless the service names the user or runs as root"),
+        ("svc", ("--user", "ann"), "node n1 runs as svc, and cannot take the user ann"),
         ("root", ("--user", "ann"), ""),
         ("ann", ("--user", "ann"), ""),
     ],

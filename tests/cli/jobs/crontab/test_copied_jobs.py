@@ -128,7 +128,7 @@ def test_an_edited_line_of_a_renamed_file_gets_a_warning(shell: Shell, tab: Path
     assert warnings_of_import(shell, tab.rename(tab.with_name("moved"))).count("both run") == 1
 
 
-def test_a_printed_file_that_doubles_the_job_of_an_edited_line_gets_a_note_whose_advice_works(
+def test_a_printed_file_that_doubles_the_job_of_an_edited_line_is_refused_with_an_advice_that_works(
     shell: Shell, tab: Path
 ) -> None:
     import_into(shell, tab)
@@ -136,7 +136,7 @@ def test_a_printed_file_that_doubles_the_job_of_an_edited_line_gets_a_note_whose
     import_into(shell, tab)
     printed = shell.ok("crontab", "import", str(tab), "--owner", "git", "--host", "web1", "--user", "ann")
     ((new, old),) = re.findall(
-        r"(?s)(first-\w+).*?equals job (\S+) .*both run", shell("plan", "-f", "-", stdin=printed).output
+        r"(?s)(first-\w+).*?apply the job as (\S+), with", shell("plan", "-f", "-", stdin=printed).output
     )
     shell.ok("apply", "-f", "-", stdin=printed.replace(new, old))
     assert [job["owner"] for job in shell.json("job", "list")] == ["git", "git"]

@@ -119,6 +119,6 @@ def test_a_file_that_was_printed_without_a_node_makes_no_twin_of_a_job_with_the_
     shell.ok("crontab", "import", str(tmp_path / "a"), "--apply")
     uids = list(shell.node.state.jobs)
     planned = shell("plan", "-f", "-", stdin=print_without_node(shell, tmp_path / "a", "--owner", "git"))
-    assert "both run" in planned.output
+    assert "with only its owner changed" in planned.stderr
     shell.ok("apply", "-f", "-", stdin=print_without_node(shell, tmp_path / "a"))
     assert list(shell.node.state.jobs) == uids

@@ -1,4 +1,4 @@
-"""`crontab import` and `plan` say what jobs lack until `--job-users` names their user."""
+"""`crontab import` says what jobs lack until `--job-users` names their user, and `plan` refuses them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def as_service(shell: Shell, monkeypatch: pytest.MonkeyPatch, *named: str) -> No
     monkeypatch.setattr(shell.node, "status", lambda: status)
 
 
-@pytest.mark.parametrize("command", [("check",), ("import",), ("import", "--dry-run"), ("import", "--apply")])
+@pytest.mark.parametrize("command", [("check",), ("import",)])
 def test_an_import_names_what_cron_gave_and_the_option_that_gives_it(shell, monkeypatch, tab, etc, command) -> None:
     as_service(shell, monkeypatch)
     notes = shell("crontab", *command, "--user", "ann", tab).stderr
@@ -37,7 +37,6 @@ def test_the_command_keeps_the_users_that_are_named_and_a_named_user_lacks_nothi
     shell.ok("channel", "set", "ops", "mail", "ops@example.org")
     assert shell("crontab", "import", "--apply", "--user", "ann", "--notify", "ops", tab).stderr == ""
     notes = shell("crontab", "import", "--dry-run", tab).stderr
-    assert "cannot call sudo" in notes
     assert notes.endswith("--job-users root,ann,peercron\n")
 
 
@@ -55,19 +54,19 @@ def test_limits_cover_root_as_on_debian(etc: Path, domain: str, covers: bool) ->
     ("keys", "note"),
     [
         ('user = "postgres"\nshell = "pg_dump"', "sudo peercron service install --job-users ann,postgres"),
-        ('shell = "sudo reload"', "sudo peercron service install --job-users ann,peercron"),
-        ('user = "ann"\nshell = "x"\nworkers = ["web"]', "service install --job-users` names ann"),
+        ('user = "postgres"\nshell = "x"\nworkers = ["web"]', ""),
         ('user = "ann"\nshell = "sudo x"', ""),
         ('user = "peercron"\nshell = "x"', ""),
         ('shell = "x"', ""),
     ],
 )
-def test_a_plan_names_the_option(shell: Shell, monkeypatch, tmp_path: Path, keys: str, note: str) -> None:
+def test_a_user_that_the_only_host_cannot_take_is_refused(
+    shell: Shell, monkeypatch, tmp_path: Path, keys: str, note: str
+) -> None:
     as_service(shell, monkeypatch, "ann")
     (tmp_path / "jobs.toml").write_text(f'[[jobs]]\nname = "a"\n{keys}\n')
-    output = shell.ok("plan", "-f", str(tmp_path / "jobs.toml"))
-    assert note in output
-    assert ("--job-users" in output) is bool(note)
+    result = shell("plan", "-f", str(tmp_path / "jobs.toml"))
+    assert (note in result.stderr, result.exit_code) == (True, 2 * bool(note))
 
 
 @pytest.mark.parametrize(("named", "user"), [("root", "0"), ("0", "root")])

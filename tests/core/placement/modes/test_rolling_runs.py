@@ -18,7 +18,6 @@ from peercron.core.reasons import words
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_job
 from peercron.formats.jobspec.render import render_job
-from peercron.previews.job_preview import notes
 from tests.core.builders import NOW, cluster, complaint, definition, done, finished, info, put, refused, run_row
 from tests.core.invariants import violations
 from tests.core.placement.modes.test_parallel import die, end, nodes, ready, running, shard
@@ -209,11 +208,3 @@ def test_a_budget_that_cannot_work_is_refused(changes):
     valid = definition(mode=Mode.PARALLEL, max_failures=MaxFailures(0))
     assert level_of(PutJob(valid)) == 4
     assert complaint(cluster("a"), PutJob(replace(valid, **changes))) == "max_failures"
-
-
-@pytest.mark.parametrize(
-    ("changes", "asks"), [(rolling(2, None), True), ({}, False), ({"order": ("a",), "timeout_ms": 1}, False)]
-)
-def test_plan_asks_for_the_timeout_of_a_rolling_job(changes, asks):
-    found = notes(cluster("a"), definition(mode=Mode.PARALLEL, **changes), NOW, new=True)
-    assert any(note.startswith("timeout:") for note in found) is asks

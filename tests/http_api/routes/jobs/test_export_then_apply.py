@@ -129,8 +129,7 @@ async def test_a_job_that_has_had_its_only_slot_does_not_run_again(site: Site) -
     later = after.replace(table["at"], format_instant(NOW_MS + HOUR_MS))
     for text, runs in ((after, False), (before, True), (later, True)):
         await make_fresh(site)
-        (change,) = (await apply(site, text))["changes"]
-        assert ("runs at once" in str(change)) == (text is before)
+        await apply(site, text)
         pass_time(site, HOUR_MS * (text is later))
         await plan_slots(site)
         assert (job(site).uid in site.node.state.live_runs) == runs
@@ -142,7 +141,7 @@ async def test_the_only_slot_of_a_job_is_skipped_if_it_lay_in_the_pause(site: Si
     text = await export(site)
     await make_fresh(site)
     pass_time(site, 3 * HOUR_MS)
-    assert "runs at once" not in str(await apply(site, text))
+    await apply(site, text)
     await plan_slots(site)
     assert not site.node.state.live_runs
 
@@ -199,7 +198,7 @@ DAYS = ("sat", "sun", "mon", "12-25", "02-29", "2027-01-15", "2027-01-10..2027-0
 ZONES = ("UTC", "Europe/Berlin", "Asia/Kolkata", "Australia/Lord_Howe", "Europe/London")
 REFERENCES = ({"file": "/run/secrets/x"}, {"env": "X"}, {"credential": "x"})
 CHANNELS = (
-    {"kind": "mail", "target": "ops@example.org, root"},
+    {"kind": "mail", "target": "ops@example.org, root@localhost"},
     {"kind": "slack", "file": "/run/secrets/slack"},
     {"kind": "pagerduty", "file": "/run/secrets/key"},
     {"kind": "webhook", "target": "https://example.org/hook?a=1", "file": "/run/secrets/key"},
@@ -268,7 +267,8 @@ async def build_by_hand(site: Site, dice: Random) -> None:
     for name in dice.sample(NAMES, dice.randrange(len(NAMES) + 1)):
         namespace = dice.choice(("default", "crm"))
         table = random_trigger(dice, calendars, keys) | random_task(dice) | {"owner": dice.choice(owners)}
-        table |= some(dice, pool=pools or ["missing"], notify=[{"to": channels}], description=TEXTS, ping=REFERENCES)
+        table |= some(dice, pool=pools or [None], notify=[{"to": channels}], description=TEXTS, ping=REFERENCES)
+        table |= {"done": True} if table.get("at", "9") < format_instant(NOW_MS - HOUR_MS) else {}
         await ask("PUT", f"jobs/{namespace}%2F{name}", table)
         keys.append(f"{namespace}/{name}")
         if dice.random() < 0.4:
@@ -312,7 +312,7 @@ async def test_a_fresh_cluster_with_the_export_of_a_random_one_has_an_equal_expo
 async def test_an_export_says_that_h_gets_another_value_in_a_fresh_cluster(site: Site) -> None:
     await site.put_job()
     assert "#" not in await export(site)
-    await apply(site, 'version = 1\n[[jobs]]\nname = "spread"\nschedule = "H * * * *"\nshell = "true"\n')
+    await apply(site, 'version = 1\n[[jobs]]\nname = "spread"\nschedule = "H * * * *"\nshell = "date"\n')
     assert (text := await export(site)).startswith("# H in a schedule")
     assert (await apply(site, text))["changed"] == 0
     assert "#" not in await export(site, "&name=spread")

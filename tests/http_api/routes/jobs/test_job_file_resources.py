@@ -127,12 +127,12 @@ async def test_plan_shows_the_differences_and_the_slots_but_no_password(site: Si
         "pools": [POOL | {"size": 3}],
         "channels": [other],
     }
-    planned = await site.ask("POST", "/v1/plan", body)
+    planned = await site.ask("POST", "/v1/plan?keep=1", body)
     calendar, pool, changed = planned.json["resource_changes"]
     alone = await site.ask("PUT", "/v1/calendars/weekend", {"days": ["mon"], "dry_run": True})
     assert (calendar["fields"], calendar["notes"]) == ({"days": [["sat", "sun"], ["mon"]]}, alone.json["notes"])
     assert (pool["fields"], changed["fields"]["cluster"]) == ({"size": [2, 3]}, [False, True])
-    assert "SECRET" not in planned.text + (await site.ask("POST", "/v1/apply", body)).text
+    assert "SECRET" not in planned.text + (await site.ask("POST", "/v1/apply?keep=1", body)).text
     assert (site.node.state.calendars, site.node.state.pools) == ({"weekend": ("mon",)}, {"db": 3})
 
 
@@ -213,25 +213,17 @@ async def test_a_filtered_export_leaves_the_resources_of_its_target_alone(site: 
         answer = await site.ask("POST", route, document, **token)
         assert answer.status == 200
         assert [*actions(answer).values()] == ["unchanged"] * 3
-        assert all("if_missing" in change["notes"][0] for change in answer.json["resource_changes"])
     assert (await site.get("/v1/export", **token)).json == FILE | others
 
 
-@pytest.mark.parametrize(("scope", "channels"), [(Scope.ADMIN, ["ops"]), (Scope.JOBS, [])])
-async def test_a_filtered_export_creates_the_missing_resources_that_its_sender_may_set(
-    site: Site, scope: Scope, channels: list[str]
-) -> None:
+@pytest.mark.parametrize("scope", [Scope.ADMIN, Scope.JOBS])
+async def test_a_filtered_export_creates_the_missing_resources_or_is_refused(site: Site, scope: Scope) -> None:
     document = FILE | {key: [FILE[key][0] | {"if_missing": True}] for key in ("calendars", "pools", "channels")}
     await create_token(site)
     answer = await site.ask("POST", "/v1/apply", document, **with_token(await create_token(site, scope, name="ci")))
-    state = site.node.state
-    assert (len(state.jobs), [*state.calendars], state.pools, [*state.channels]) == (
-        1,
-        ["weekend"],
-        {"db": 2},
-        channels,
-    )
-    assert ("scope admin" in str(answer.json["resource_changes"])) == (not channels)
+    state, is_refused = site.node.state, scope is Scope.JOBS
+    assert {len(table) for table in (state.jobs, state.calendars, state.pools, state.channels)} == {1 - is_refused}
+    assert (answer.status == 403, "channel ops would change" in answer.text) == (is_refused, is_refused)
 
 
 async def test_the_text_of_one_job_must_not_have_resources(site: Site) -> None:

@@ -159,7 +159,7 @@ async def test_next_slots_start_now_by_default(site: Site) -> None:
 
 
 async def test_a_job_whose_only_slot_has_passed_has_no_next_slot(site: Site) -> None:
-    await site.put_job("once", every=None, at="2020-01-01T00:00:00Z")
+    await site.put_job("once", every=None, at="2020-01-01T00:00:00Z", done=True)
     assert (await site.get("/v1/jobs/once/next")).json["next"] == []
 
 

@@ -79,18 +79,6 @@ async def test_plan_returns_the_same_errors_as_apply(site: Site) -> None:
     assert actions((await site.ask("POST", "/v1/plan", body)).json) == {"default/b": "create"}
 
 
-async def test_plan_names_channels_that_get_nothing(site: Site) -> None:
-    jobs = [
-        A | {"name": "a", "notify": {"to": ["ops"]}},
-        A | {"name": "b", "mailto": "root"},
-    ]
-    first, second = (await site.ask("POST", "/v1/plan", {"jobs": jobs})).json["changes"]
-    assert [note.partition(";")[0] for note in first["notes"]] == [
-        "notify: there is no channel ops",
-    ]
-    assert "notes" not in second
-
-
 async def test_plan_refuses_what_an_older_member_does_not_support(site: Site) -> None:
     site.node.state.level = 7
     body = {"jobs": [A | {"user": "nobody", "shared_data": True}]}
@@ -125,7 +113,7 @@ async def test_a_file_in_several_parts_is_applied_as_a_whole(site: Site) -> None
     assert (applied["changed"], len(site.node.state.jobs), site.node.state.staged_files) == (1_201, 1_201, {})
     assert (await site.get("/v1/jobs/a")).json["paused"] is True
     assert (await site.ask("POST", "/v1/apply", body, headers=again)).json["changed"] == 1_201
-    refused = await site.ask("POST", "/v1/apply", {"jobs": [*jobs[:600], B | {"calendar": {"exclude": ["x"]}}]})
+    refused = await site.ask("POST", "/v1/apply?keep=1", {"jobs": [*jobs[:600], B | {"calendar": {"exclude": ["x"]}}]})
     assert (refused.status, "there is no calendar x" in refused.json["detail"]) == (422, True)
     pruned = (await site.ask("POST", "/v1/apply?prune=1", {"owner": "ops", "jobs": [A | {"paused": True}]})).json
     assert (pruned["changed"], len(site.node.state.jobs)) == (1_200, 1)
@@ -141,7 +129,7 @@ async def test_a_paused_job_stays_paused_until_its_file_or_its_operator_resumes_
     resumed = (await site.ask("POST", "/v1/apply", {"owner": "ops", "jobs": [A | {"paused": False}, B]})).json
     assert resumed["changed"] == 1
     assert (await site.get("/v1/jobs/a")).json["paused"] is False
-    await site.ask("POST", "/v1/apply", {"jobs": [A | {"name": "c", "paused": True}]})
+    await site.ask("POST", "/v1/apply?keep=1", {"jobs": [A | {"name": "c", "paused": True}]})
     assert (await site.get("/v1/jobs/c")).json["paused"] is True
 
 

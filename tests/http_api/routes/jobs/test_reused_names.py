@@ -24,7 +24,6 @@ async def test_another_task_is_a_new_job_that_is_not_paused(site: Site, method: 
     uid = await pause_and_delete(site)
     answer = await site.ask(method, path, OTHER)
     assert (answer.status, answer.json["paused"], answer.json["uid"] == uid) == (201, False, False)
-    assert answer.json["notes"] == ["this is a new job, without the history of the deleted job, which had another task"]
 
 
 @WAYS

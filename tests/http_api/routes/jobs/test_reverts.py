@@ -52,13 +52,11 @@ async def test_a_job_returns_with_its_revisions_and_its_pause(site: Site) -> Non
     assert len((await site.get("/v1/jobs/bill/revisions")).json["revisions"]) == 2
 
 
-async def test_a_job_that_only_resembles_a_deleted_one_gets_a_note(site: Site) -> None:
+async def test_a_new_job_cannot_be_moved_from_a_deleted_one(site: Site) -> None:
     await change(site, "apply", BILL)
     await change(site, "apply?prune=1")
-    renamed = await change(site, "plan", BILL | {"name": "invoices", "moved_from": "bill"})
-    assert "first apply the job as bill again" in renamed["notes"][0]
-    assert "deleted job of the owner shop" in (await change(site, "plan", BILL, owner="crm"))["notes"][0]
-    assert "deleted job of the owner shop" in (await site.put_job("bill"))["notes"][0]
+    refused = await send(site, "plan", BILL | {"name": "invoices", "moved_from": "bill"})
+    assert (refused.status, "first apply the job as bill again" in refused.text) == (422, True)
 
 
 async def test_plan_names_the_runs_that_a_prune_cancels(site: Site) -> None:
@@ -126,12 +124,10 @@ async def test_the_resource_of_another_owner_needs_take_over(site: Site, section
 
 @pytest.mark.parametrize("route", ["apply", "apply?take_over=1"])
 async def test_a_leftover_moved_from_leaves_the_job_of_another_owner_alone(site: Site, route: str) -> None:
+    await change(site, "apply", renamed := BILL | {"name": "invoices", "moved_from": "bill"})
     await change(site, "apply", BILL, owner="crm")
     theirs = job(site.node.state, "bill")
-    for action in ("create", "unchanged"):
-        applied = await change(site, route, BILL | {"name": "invoices", "moved_from": "bill"})
-        assert (applied["action"], site.node.state.jobs[theirs.uid]) == (action, theirs)
-        assert "belongs to the owner crm" in applied["notes"][0]
+    assert ((await change(site, route, renamed))["action"], site.node.state.jobs[theirs.uid]) == ("unchanged", theirs)
 
 
 async def test_a_put_takes_a_job_from_its_owner_only_on_request(site: Site) -> None:
@@ -150,7 +146,7 @@ async def test_the_revert_of_a_rename_moves_the_job_back(site: Site, action: str
     await change(site, action, BILL)
     uid = job(site.node.state, "bill").uid
     await change(site, action, BILL | edit | {"name": "invoice", "moved_from": "bill"})
-    assert (await change(site, "plan", BILL | {"shell": "another job"}))["action"] == "create"
+    assert (await change(site, "plan?keep=1", BILL | {"shell": "another job"}))["action"] == "create"
     assert (await change(site, "plan", BILL, owner="crm"))["action"] == "create"
     assert (await change(site, action, BILL)).get("moved_from") == "default/invoice"
     assert site.node.state.job_uids == {"default/bill": uid}
@@ -184,9 +180,9 @@ async def test_an_exported_pause_by_hand_outlasts_the_next_apply(site: Site, pau
     assert await change(site, "plan", exported) == {"job": "default/bill", "action": "unchanged"}
     copy = {"name": "copy"}
     if target is not None:
-        await change(site, "apply", BILL | copy | target)
-    applied = (await send(site, "apply", exported | copy)).json
-    await change(site, "apply", BILL | copy)
+        await change(site, "apply?keep=1", BILL | copy | target)
+    applied = (await send(site, "apply?keep=1", exported | copy)).json
+    await change(site, "apply?keep=1", BILL | copy)
     assert (await site.get("/v1/export")).json["jobs"] == [exported, exported | copy]
     assert (applied["changed"], applied["changes"][0]["action"]) == (1, "create" if target is None else "update")
 
@@ -217,10 +213,3 @@ async def test_an_administrator_prunes_the_teams_of_the_file_and_plain_namespace
     await change(site, "apply", *(BILL | {"namespace": each} for each in ("shop", "bank", "plain")))
     await change(site, "apply?prune=1", BILL | {"namespace": "shop", "name": "new", "moved_from": "bank/bill"})
     assert list(site.node.state.job_uids) == ["shop/new"]
-
-
-async def test_a_namespace_gets_a_note_for_a_pool_that_neither_the_file_nor_the_cluster_has(site: Site) -> None:
-    tables = {"namespaces": [{"name": "shop", "pools": ["db", "bd"]}], "pools": [{"name": "db", "size": 1}]}
-    rows = (await send(site, "plan", **tables)).json["resource_changes"]
-    (note,) = [note for row in rows for note in row.get("notes", ())]
-    assert "peercron pool set bd " in note

@@ -60,7 +60,7 @@ async def test_the_history_comes_in_pages(site: Site) -> None:
 async def test_live_runs_beyond_the_limit_come_on_later_pages(site: Site, ended, last_listed_ends) -> None:
     ids = list(await end_runs(site, *ended))
     for name in "abcde":
-        await site.ask("POST", "/v1/apply", {"jobs": [{"name": name, "shell": "true"}]})
+        await site.ask("POST", "/v1/apply?keep=1", {"jobs": [{"name": name, "shell": "true"}]})
         ids.append((await site.ask("POST", f"/v1/jobs/{name}:run")).json["id"])
     pages = [await history(site, "?limit=2")]
     if last_listed_ends:
