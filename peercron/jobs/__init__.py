@@ -19,10 +19,13 @@ from __future__ import annotations
 
 from peercron.jobs.calls import Call
 from peercron.jobs.context import Facts, PlainRunContext, Reach, RunContext
+from peercron.jobs.definition_checks import check_definition
 from peercron.jobs.function_types import AnyJob, JobFunction
 from peercron.jobs.functions import cron, every, job, once
-from peercron.jobs.job_class import Job, perform
+from peercron.jobs.job_class import CHECKS, Job, perform
 from peercron.jobs.pools import Pool
+
+CHECKS.append(check_definition)
 
 __all__ = [
     "AnyJob",

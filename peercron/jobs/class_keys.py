@@ -99,7 +99,7 @@ def _unknown_key(kind: type[Job], name: str, values: Mapping[str, object]) -> st
 def _conflicts(kind: type[Job], values: Mapping[str, Any]) -> Iterator[str]:
     if any(vars(base).get("tz") and vars(base).get("timezone") for base in kind.__mro__):
         yield "tz: is another name of timezone; write only one of them"
-    if not isinstance(kind.in_process, bool | None):
+    if not isinstance(values.get("in_process"), bool | None):
         yield "in_process: must be True or False"
     for key in OWN_PROCESS_KEYS if kind.in_process is True else ():
         if (value := values.get(key)) is not None and not (key == "env" and _names_own_variables(value)):

@@ -19,6 +19,8 @@ from peercron.system.serialization.json_conversion import translated
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 #: These keys take effect only in a process of the job's own.
 OWN_PROCESS_KEYS: Final = ("memory_max", "processes_max", "env", "env_file", "cwd", "kill_grace")
+#: Called with each new job, which they may refuse. They need this module, so the package adds them.
+CHECKS: Final[list[Callable[[type[Job]], None]]] = []
 RAN_TO_END: Final = "the attempt was ended, but its function has run to its end: its work may be done"
 
 
@@ -69,10 +71,9 @@ class Job:
         is_copy = "_defined_s" in vars(cls)  # as `dataclass(slots=True)` makes one
         cls._defined_s, cls._source_checksum = SystemClock().monotonic(), source_checksum(cls.__module__)
         if not vars(cls).get("abstract") and not is_copy:
-            from peercron.jobs.definition_checks import check_definition  # it needs this module
-
             cls._has_replaced = False
-            check_definition(cls)
+            for check in CHECKS:
+                check(cls)
             note_jobs()
 
     if TYPE_CHECKING:
