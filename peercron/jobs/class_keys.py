@@ -116,9 +116,13 @@ def _names_own_variables(env: object) -> bool:
 def _without_retries(table: dict[str, Any]) -> dict[str, Any]:
     """Make an exception, which has the exit code 1, final for any item. Otherwise the queue would deliver it again."""
     codes, has_items = table.get("exit_codes", {}), "queue" in table or table.get("mode") == "queue"
-    if has_items and isinstance(codes, dict) and "retry" not in codes:
+    if has_items and isinstance(codes, dict) and "retry" not in codes and 1 not in _listed(codes.get("success")):
         table["exit_codes"] = {"no_retry": [1], **codes}
     return table | {"retry": table["retry"] or 0}
+
+
+def _listed(value: object) -> list[object]:
+    return value if isinstance(value, list) else [value]
 
 
 def _element(table: dict[str, Any]) -> object:

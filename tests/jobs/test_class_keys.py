@@ -125,6 +125,10 @@ def test_without_retries_an_exception_is_final_for_any_item(define, retry):
     assert definition.exit_codes.is_final(1)
 
 
+def test_a_job_without_retries_may_count_an_exception_as_a_success():
+    assert job_keys(decorated(retry=False, exit_codes={"success": [1]}))["exit_codes"] == {"success": [1]}
+
+
 def test_no_foreign_key_is_ours():
     assert ADVICE.keys().isdisjoint(JobKeys.__annotations__)
 
