@@ -75,7 +75,7 @@ def _problems_on_members(state: ClusterState, definition: Definition, node: Stat
     if not (user or definition.sync):
         return
     hosts = [each.info.name for each in state.members.values() if is_candidate(state, definition, each)]
-    if definition.sync and (pool := definition.pool) in state.pools:
+    if definition.sync and state.pools.get(pool := definition.pool):  # the size 0 holds runs back on purpose
         parts, rate = definition.count or len(hosts), state.pool_rates.get(pool)
         if (most := min(state.pools[pool], rate.count if rate else parts)) < parts:
             mend = "give the pool a larger size or rate, or the job a smaller `count`"

@@ -18,7 +18,7 @@ def paths(state, **keys):
 
 @pytest.mark.parametrize(
     ("size", "rate", "count", "is_refused"),
-    [(2, None, 0, True), (3, None, 0, False), (2, None, 2, False), (3, Rate(2, 1_000), 0, True)],
+    [(2, None, 0, True), (3, None, 0, False), (0, None, 0, False), (2, None, 2, False), (3, Rate(2, 1_000), 0, True)],
 )
 def test_a_pool_that_is_too_small_for_a_barrier_is_refused(size, rate, count, is_refused):
     state = PlannedResources([DeclaredPool("db", size, rate=rate)]).added_to(cluster("a", "b", "c"))
