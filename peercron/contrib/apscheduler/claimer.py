@@ -15,7 +15,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from peercron.clock import Clock
-from peercron.contrib.apscheduler.cluster import OLD_OWNER, Body, Cluster
+from peercron.contrib.apscheduler.cluster import Body, Cluster
 from peercron.contrib.apscheduler.identity import function_text, schedule_text
 from peercron.contrib.apscheduler.slots import Slot, next_slot, to_ms
 from peercron.contrib.apscheduler.standby import Standby
@@ -35,8 +35,6 @@ SETTLE_S: Final = 0.2
 RETRY_S: Final = 0.3
 #: A lack of contact is logged after the first of these times, and then at the interval of the second.
 WARN_AFTER_S, WARN_EVERY_S = 10.0, 60.0
-#: After this time, the jobs of the program have replaced those of the old adapter.
-STARTED_S: Final = 10.0
 #: An executor that has been idle for this long has dropped the run without an event.
 DROPPED_S: Final = 3.0
 #: A closed scheduler tries this long to send its last reports.
@@ -123,7 +121,6 @@ class Claimer:
         self._runs: dict[str, Run] = {}
         self._reports: deque[Body] = deque()
         self._renew_s = self._refresh_s = self._settle_s = 0.0
-        self._look_for_old_s: float | None = clock.monotonic() + STARTED_S
         #: The request that was sent last, and since when each kind of request has only failed.
         self._request: Callable[[], None] | None = None
         self._failing_since_s: dict[Callable[[], None] | None, float] = {}
@@ -272,7 +269,6 @@ class Claimer:
             (self._claims, self._send_claims),
             (self._changes, self._send_change),
             (self._unsettled, self._refresh),
-            (self._look_for_old_s is not None and now_s >= self._look_for_old_s, self._name_old_jobs),
         )
         return next((request for is_due, request in due if is_due), None)
 
@@ -463,23 +459,6 @@ class Claimer:
         with self._changed:
             self._news.changed.update(names)
         self._wake()
-
-    def _name_old_jobs(self) -> None:
-        self._look_for_old_s = None
-        try:
-            namespace = self.cluster.namespace or "default"  # the only one in which `peercron.apscheduler` has jobs
-            found = self.cluster.request(routes.LIST_JOBS, namespace=namespace, owner=OLD_OWNER, limit=20)
-        except Refused as error:
-            if error.code == "forbidden":  # a worker token cannot list jobs
-                return
-            raise
-        if found["jobs"]:
-            log.warning(
-                "jobs of peercron.apscheduler still run, because no job here has their ids: %s (%d in all); "
-                "give your jobs these ids, or delete the old ones with `peercron job rm NAME`",
-                ", ".join(job["name"] for job in found["jobs"]),
-                found["total"],
-            )
 
 
 def _call_together(function: Callable[[T], None], items: Sequence[T]) -> None:

@@ -127,9 +127,6 @@ class World:
     def _answer(self, method, path, body, params):
         if self.is_down:
             raise Unreachable("the node is down")
-        if path == "/v1/jobs":
-            names = [job.definition.name for job in self.state.jobs.values() if job.definition.owner == params["owner"]]
-            return {"jobs": [{"name": name} for name in names], "total": len(names)}
         if path.startswith("/v1/clients/"):
             client = int(path.rpartition("/")[2].removesuffix(":renew"))
             if client not in self.state.leases:

@@ -438,14 +438,14 @@ def test_an_old_process_never_deletes_a_stored_job_that_it_cannot_run(world, mon
     assert world.seconds() == [4]
 
 
-def test_a_job_of_the_old_adapter_is_replaced_and_the_others_are_named(world, caplog):
+def test_a_job_of_the_old_adapter_is_replaced_and_the_others_stay(world, caplog):
     for name, owner in (("job", "apscheduler"), ("forgotten", "apscheduler"), ("taken", "ops")):
         builders.put(world.state, name, owner=owner, trigger=EveryTrigger(60_000))
     (process,) = start(world, MemoryJobStore, 1, "cron", second="*/5")
     process.add_job(work, "cron", second="*/5", id="taken")
     world.run(12)
     assert [job_id for job_id, _ in world.ran] == ["job", "job"]
-    assert "their ids: forgotten (1 in all)" in caplog.text
+    assert "default/forgotten" in world.state.job_uids
     assert "job taken does not run" in caplog.text
 
 
