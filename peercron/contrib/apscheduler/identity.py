@@ -11,7 +11,6 @@ from enum import Enum
 from functools import partial
 from hashlib import sha256
 from pathlib import PurePath
-from types import MethodType
 from typing import Any, Final
 from unicodedata import is_normalized
 from uuid import UUID
@@ -114,8 +113,8 @@ class Call:
         #: With `by_content`: whether the digest covers the whole call. Otherwise equal digests may mean different work.
         self.is_exact = True
         function, args = job.func, list(job.args)
-        if by_content and isinstance(function, MethodType) and not inspect.isclass(function.__self__):
-            function, args = function.__func__, [function.__self__, *args]  # a store gives the job back in this form
+        if by_content and inspect.ismethod(function) and not inspect.isclass(owner := function.__self__):
+            function, args = function.__func__, [owner, *args]  # a store gives the job back in this form
         self.digest = digest(self._shape([function, args, dict(job.kwargs)], 0))
 
     def _shape(self, value: Any, depth: int) -> object:
