@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 import sys
 import tomllib
+from itertools import count
 from pathlib import Path
 from types import ModuleType
 
@@ -19,14 +20,14 @@ from peercron.errors import ConfigError
 from peercron.formats.jobspec.jobs_toml import parse_jobs
 from peercron.formats.jobspec.parse import JobSpec, read_document
 from peercron.formats.jobspec.schema import JOB_KEYS, TASK_KEYS, TRIGGER_KEYS
-from peercron.jobs import class_loader
+from peercron.jobs.class_keys import job_keys
 from tests.cli.conftest import Shell
 from tests.cli.conftest import host_in_utc as host_in_utc
 from tests.cli.conftest import shell as shell
 from tests.style.job_keys_page import PAGE
 
-MODULE = "keys_in_each_place"
-CLASS, SHELL = f'class = "{MODULE}:nightly"', 'shell = "true"'
+TARGET = "shop:nightly"
+CLASS, SHELL = f'class = "{TARGET}"', 'shell = "true"'
 REFUSED = "refused"
 
 
@@ -50,7 +51,7 @@ def job_lines(path: str, task: str) -> list[str]:
     first, *beside = EXAMPLES[path]
     lines = [first, *(each for each in beside if task == SHELL or key_of(each) not in ("shell", "class"))]
     keys = set(map(key_of, lines))
-    lines += ['every = "1h"'] * keys.isdisjoint((*TRIGGER_KEYS, "after", "queue"))
+    lines += ['every = "1h"'] * keys.isdisjoint((*TRIGGER_KEYS, "after", "queue", "application"))
     return lines + [task] * keys.isdisjoint(TASK_KEYS) + ['name = "nightly"'] * ("name" not in keys)
 
 
@@ -69,10 +70,19 @@ def test_the_examples_have_every_key_and_each_is_stored_from_a_file():
         assert stored([first, *others]) not in (REFUSED, stored(others)), path
 
 
+def difference(found: JobSpec | str, expected: JobSpec | str) -> str:
+    return (
+        "" if found == expected else "refused" if found == REFUSED else "accepted" if expected == REFUSED else "differs"
+    )
+
+
 def test_a_key_in_defaults_is_stored_alike_or_refused():
+    wrong = {}
     for path in EXAMPLES:
         first, *others = lines = job_lines(path, SHELL)
-        assert stored(others, first) == (stored(lines) if JOB_KEYS[key_of(path)].in_defaults else REFUSED), path
+        expected = stored(lines) if JOB_KEYS[key_of(path)].in_defaults else REFUSED
+        wrong[path] = difference(stored(others, first), expected)
+    assert not any(wrong.values()), [each for each in wrong.items() if each[1]]
 
 
 #: The keys of which `job add` has an option with another name or form.
@@ -109,7 +119,6 @@ def as_options(path: str, value, script: Path) -> list[str]:
 def test_an_option_of_job_add_is_stored_alike_and_any_other_key_is_refused(shell: Shell, tmp_path):
     shell.ok("pool", "set", "db", "1")
     shell.ok("channel", "set", "ops", "mail", "ops@example.org")
-    shell.ok("secret", "set", "dsn", stdin="x")
     for name in ("ingest", "clean"):
         shell.ok("job", "add", name, "--every", "1h", "--shell", "true")
     used = set()
@@ -138,20 +147,22 @@ def test_an_option_of_job_add_is_stored_alike_and_any_other_key_is_refused(shell
 #: A job in the process of an application cannot have these.
 OF_A_PROCESS = {"env", "env_file", "cwd", "memory_max", "processes_max", "kill_grace"}
 
+_MODULES = count()
+
 
 def from_python(place: str, keys: dict, monkeypatch) -> JobSpec | str:
-    module = ModuleType(MODULE)
-    monkeypatch.setitem(sys.modules, MODULE, module)
+    module = ModuleType(f"keys_in_each_place_{next(_MODULES)}")
+    monkeypatch.setitem(sys.modules, module.__name__, module)
     module.KEYS = keys
     if place == "decorator":
         code = "import peercron\n@peercron.job(**KEYS)\ndef nightly(ctx): ..."
     else:
         code = "import peercron\nclass nightly(peercron.Job):\n    vars().update(KEYS)\n    def run(self, ctx): ..."
     try:
-        exec(compile(code, f"{MODULE}.py", "exec"), vars(module))
-        table = class_loader.job_table(module.nightly, runs_here=True)
+        exec(code, vars(module))
+        table = job_keys(module.nightly) | {"class": TARGET}
         (spec,) = read_document({"jobs": [table]}).specs
-    except (ConfigError, TypeError, ValueError):
+    except ConfigError:
         return REFUSED
     return spec
 
@@ -166,9 +177,8 @@ def test_a_key_in_python_is_stored_alike_or_refused(place, in_process, monkeypat
         expected = stored(lines + ['timeout = "1m"'] * (in_process and key != "timeout"))
         if JOB_KEYS[key].python is None or (in_process and key in OF_A_PROCESS):
             expected = REFUSED
-        if (found := from_python(place, keys | {"in_process": in_process}, monkeypatch)) != expected:
-            wrong[path] = "refused" if found == REFUSED else "accepted" if expected == REFUSED else "differs"
-    assert wrong == {}
+        wrong[path] = difference(from_python(place, keys | {"in_process": in_process}, monkeypatch), expected)
+    assert not any(wrong.values()), [each for each in wrong.items() if each[1]]
 
 
 @pytest.mark.parametrize("place", ["decorator", "class"])

@@ -41,7 +41,7 @@ def _allowed_defaults(table: Mapping[str, object], defaults: Mapping[str, object
     skipped |= {"retry"} if guarantee and respelled("guarantee", guarantee, Guarantee) == "at_most_once" else set()
     mode = respelled("mode", mode, Mode) if mode else Mode.SINGLE
     # `flow` is a setting for the first job of a flow, so a job with `after` does not get it from [defaults].
-    skipped |= {"flow"} if "after" in table else set()
+    skipped |= {"flow" if table.get("after") else "require"}
     has_pool = table.get("pool", defaults.get("pool"))
     skipped |= {"priority"} if not has_pool or mode == Mode.SLICE else set()
     skipped |= {key for key, needed in DEFAULTS_OF_MODE.items() if mode != needed}

@@ -358,8 +358,8 @@ class ConcurrencyTable(Table):
         Key(
             "the most attempts of the job at a time on one node, or in each process of an application",
             example="2",
-            default_text="0 (no limit); 1 with `queue`; 2 for an application's `for_each` job without `pool` or "
-            "`concurrency`",
+            default_text="0 (no limit); with `queue`, `per_job` or 1; 2 for an application's `for_each` job without "
+            "`pool` or `concurrency`",
             limits={"minimum": 0},
             within_team=True,
         ),

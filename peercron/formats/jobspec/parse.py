@@ -23,7 +23,7 @@ from peercron.formats.jobspec.conversion import convert, join_path, unknown_keys
 from peercron.formats.jobspec.defaults import with_defaults
 from peercron.formats.jobspec.health_checks import read_checks
 from peercron.formats.jobspec.hidden_values import PLACEHOLDER_FLAW, keys_with_placeholders
-from peercron.formats.jobspec.idle_keys import idle_keys
+from peercron.formats.jobspec.idle_keys import idle_keys, without_keys
 from peercron.formats.jobspec.modes import locks_requests_by_value, read_mode, with_implied_mode
 from peercron.formats.jobspec.params import without_required
 from peercron.formats.jobspec.policies import read_policies
@@ -317,7 +317,8 @@ def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
         job = {"name": "x", "schedule": "0 0 * * *", "shell": "x"} | _mode_that_allows(defaults) | defaults
         job |= {"pool": "x"} if "priority" in defaults and not defaults.get("pool") else {}
         job |= {"params": without_required(defaults["params"])} if "params" in defaults else {}
-        job.pop("keep_result", None)  # only a class may have it, so each such job checks it
+        job = without_keys(job, ["keep_result", "require"])  # few jobs may have these, so each such job checks them
+        job |= {"slice": job.get("slice", "1d")} if job.get("mode") == Mode.SLICE else {}
         try:
             _read_keys(job, path="defaults")
         except ConfigError as error:
