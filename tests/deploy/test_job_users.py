@@ -92,7 +92,9 @@ def run_once(host: Host, shell: str, options: str = "") -> str:
 
 def start_stubborn(host: Host, name: str, **keys: object) -> None:
     job = {"name": name, "user": "root", "shell": STUBBORN, "kill_grace": "200ms", "guarantee": "at_most_once"}
-    host.run("rm -f /tmp/running; peercron apply -f -", json.dumps({"jobs": [job | {"lost_after": "0s"} | keys]}))
+    host.run(
+        "rm -f /tmp/running; peercron apply --keep -f -", json.dumps({"jobs": [job | {"lost_after": "0s"} | keys]})
+    )
     host.run(f"peercron job run {name}")
     host.wait_for("test -e /tmp/running")
 
@@ -116,7 +118,8 @@ def test_jobs_take_the_named_users_and_no_others(system, tmp_path):
         host.run("journalctl -o export > /tmp/journal && test -s /home/ann/command-lines")
         assert host.attempt("grep -rls -D skip 'stored-hunte[r]3' /var/lib/peercron/ /run /tmp /home").stdout == ""
         assert "peercron lacks NoNewPrivs: 1" in host.run("peercron job run plain --follow")
-        assert "service install --job-users ann,root,bob" in run_once(host, "true", "--user bob")
+        refused = host.attempt("peercron job add once --user bob --shell true 2>&1")
+        assert "service install --job-users ann,root,bob" in refused.stdout
         host.wait_for("""grep '^3 .*"rows"' /etc/rows && grep apple /home/ann/food""")
         host.wait_for("peercron run list --job slow --state timed_out -o name | grep .")
         host.run("! pgrep -fx 'sleep 1001' && ! ls /tmp/loaded")

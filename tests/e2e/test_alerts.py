@@ -126,7 +126,7 @@ def test_each_of_many_problems_is_reported_while_leaders_are_killed(
         job = {"schedule": "0 0 1 1 *", "notify": {"to": ["mail", "hook", "chat"]}}
         jobs = [job | {"name": f"j{n}", "http": {"url": f"{web.url}/job", "method": "POST"}} for n in range(count)]
         for start in range(0, count, 100):
-            cluster.request("POST", "/v1/apply", {"jobs": jobs[start : start + 100]})
+            cluster.request("POST", "/v1/apply?keep=1", {"jobs": jobs[start : start + 100]})
         kills, seen = 0, 0
         last = set[str]()
 

@@ -417,7 +417,7 @@ def change_level_6(cluster: Cluster) -> None:
     assert cluster.leader().request(*call, headers=headers)[0] == 201
     jobs = {job["name"]: job for job in LEVEL_6_FILE["jobs"]}
     edited = jobs["edited"] | {"schedule": "0 3 29 2 *"}  # the leader then reviews its backfill
-    cluster.request("POST", "/v1/apply", {"owner": LEVEL_6_FILE["owner"], "jobs": [edited, jobs["returns"]]})
+    cluster.request("POST", "/v1/apply?keep=1", {"owner": LEVEL_6_FILE["owner"], "jobs": [edited, jobs["returns"]]})
     wait_until_idle(cluster)
 
 
