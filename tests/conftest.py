@@ -16,7 +16,7 @@ import hypothesis
 import pytest
 
 from peercron.client import application
-from peercron.jobs import class_loader
+from peercron.jobs import class_loader, definition_checks
 from tests.gate.tiers import has_other_tier
 from tests.idle_time import idle_time, loop_of_test  # noqa: F401 - fixtures
 from tests.old_click import separate_the_streams
@@ -79,6 +79,7 @@ def _isolate(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Keep the tests of one process apart. This is one fixture, because each costs every test time."""
     # Nodes must not miss the decorated functions of other tests.
     monkeypatch.setattr(class_loader, "uncovered_jobs", list)
+    monkeypatch.setattr(definition_checks, "RAISES", True)  # the main function of a class process switches it off
     root = logging.getLogger()
     level, handlers = root.level, root.handlers[:]
     with AFTER_TEST:

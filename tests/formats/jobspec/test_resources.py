@@ -26,7 +26,7 @@ from peercron.formats.jobspec.statuses import render_status
 RESOURCES = (
     DeclaredCalendar("a", ("sat", "2026-12-24..2027-01-01")),
     DeclaredPool("a", 0),
-    DeclaredChannel("a", ChannelKind.MAIL, "root", digest="07:00", quiet="22:00-07:00", timezone="UTC", cluster=False),
+    DeclaredChannel("a", ChannelKind.MAIL, "root@localhost", digest="07:00", quiet="22:00-07:00", timezone="UTC", cluster=False),
     DeclaredChannel("b", ChannelKind.NTFY, "https://example.org/a", token=Reference(SecretSource.ENV, "TOKEN")),
     DeclaredChannel("c", ChannelKind.COMMAND, "cat"),
 )
@@ -63,8 +63,8 @@ def channel(kind: str, **keys: Any) -> dict[str, Any]:
         (channel("pagerduty"), "channels.a.file: required"),
         (channel("mail"), "channels.a.target: required"),
         (channel("mail", target="a at b"), "channels.a.target: 'a at b' is not an address"),
-        (channel("mail", target="root", token={"env": "A"}), "channels.a.token: is only for ntfy"),
-        (channel("mail", target="root", timezone="Berlin"), "channels.a.timezone: there is no time zone"),
+        (channel("mail", target="root@localhost", token={"env": "A"}), "channels.a.token: is only for ntfy"),
+        (channel("mail", target="root@localhost", timezone="Berlin"), "channels.a.timezone: there is no time zone"),
         (channel("webhook", target="example.org"), "channels.a.target: must be a URL"),
         (channel("webhook", target="https://a:b@c/"), "channels.a.target: must not have a password"),
         (
