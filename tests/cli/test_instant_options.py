@@ -145,7 +145,7 @@ def test_a_backfill_says_that_it_has_read_local_times_in_utc(night: Shell) -> No
         (("--at", "2027-02-01 10:00"), "at", "2027-02-01T01:00:00Z"),
         (("--at", "2027-02-01", *BERLIN), "at", "2027-01-31T23:00:00Z"),
         (("--at", "18:00"), "at", "2027-01-15T09:00:00Z"),
-        (("--every", "1h", "--not-before", "2027-02-01 10:00"), "not_before", "2027-02-01T10:00:00Z"),
+        (("--every", "1h", "--not-before", "2027-02-01 10:00"), "not_before", "2027-02-01T01:00:00Z"),
     ],
 )
 def test_a_new_job_reads_a_local_time_in_its_zone(night: Shell, words: tuple[str, ...], key: str, instant: str) -> None:

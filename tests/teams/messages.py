@@ -65,7 +65,7 @@ def _silence(t: Team, duration: str) -> None:
 def play_failures(team: Team) -> None:
     for t in (team, team.other):
         t.run(t.job(notify=[t.channel]), "failed")
-        t.job("-next", after=[t.job("-first", notify=[t.channel])])
+        t.job("-next", notify=[], after=[t.job("-first", notify=[t.channel])])
         _step_after(t, f"{t.key}-first", f"{t.key}-next")
     for t in (team, team.other):
         _hears(t, f"job {t.key} failed", "the disk is full", f"at step {t.key}-next", f"in a flow of {t.key}-first")
@@ -120,7 +120,7 @@ def play_flow_into_third_team(t: Team) -> None:
 
 def play_flows_of_calls(t: Team) -> None:
     """The first flow fails at an own step. Before that is told, a second one fails at the step of a third team."""
-    own = t.job("-next", after=[t.job(webhook=True, notify=[t.channel])])
+    own = t.job("-next", notify=[], after=[t.job(webhook=True, notify=[t.channel])])
     foreign, state = t.job(by=ADMIN, namespace=_third_team(t), after=[own]), t.plays.both.state
     for outcomes in (("succeeded", "failed"), ("succeeded", "succeeded", "failed")):
         t.ok("callHook", {}, name=t.key)

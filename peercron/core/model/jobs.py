@@ -9,10 +9,10 @@ from peercron.core.model.health_checks import Check, FileProbe
 from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import (
     DEFAULT_MISFIRE,
+    DEFAULT_NOTIFY,
     KEEP_AS_NODE,
     NO_EXPECTATIONS,
     NO_RETRY,
-    NOBODY,
     SIDE_BY_SIDE,
     UNLIMITED,
     USUAL_EXIT_CODES,
@@ -113,7 +113,7 @@ class Definition:
     tags: tuple[str, ...] = since(3, default=())
     #: The policy for flows that begin with this job.
     flow: FlowPolicy = since(3, default=SIDE_BY_SIDE)
-    notify: Notify = since(3, default=NOBODY)
+    notify: Notify = since(3, default=DEFAULT_NOTIFY)
     #: Mail addresses, separated by commas, to which the nodes send the output of runs. Empty: no mail is sent.
     mailto: str = since(3, default="")
     #: Address of the sender in these mails. Empty: the node chooses the address.

@@ -66,7 +66,7 @@ from peercron.core.schedule.moves import DAY_MS, Moves, target_day
 from peercron.core.schedule.pins import NO_PINS, Pins, moved_times
 from peercron.core.schedule.times_of_day import TimesOfDay
 from peercron.core.schedule.zoned_instants import MovedInstants, WallTimes, wall_at
-from peercron.core.schedule.zones import DAY, next_change, similar_zone, zone_named
+from peercron.core.schedule.zones import DAY, similar_zone, zone_named
 from peercron.core.struct_rows import as_struct
 
 #: Maximum number of parsed cron expressions in the cache. An expression with `H` has a separate entry for each job.
@@ -384,40 +384,6 @@ def _check_cron(trigger: CronTrigger, hint: Hint | None) -> str | None:
 
 def _always(number: int, _: Field) -> int:
     return number
-
-
-def skipped_local_time(trigger: CronTrigger, uid: str, after_s: int, through_s: int) -> int | None:
-    """Return the first scheduled local time that does not exist because the clock is set forward.
-
-    The result is in seconds since 1970, or None if there is no such time between `after_s` and `through_s`.
-
-    >>> berlin, year = CronTrigger("30 2 * * *", "Europe/Berlin"), 366 * 86_400
-    >>> skipped_local_time(berlin, "", 1_797_552_000, 1_797_552_000 + year)  # 2027-03-28 02:30
-    1806201000
-    """
-    found = [_skipped_local_time(slots, after_s, through_s) for slots in _slots_of(trigger, uid)]
-    return min((wall for wall in found if wall is not None), default=None)
-
-
-def runs_after_gap(trigger: CronTrigger, uid: str, wall_s: int) -> bool:
-    """Return whether a result of `skipped_local_time` gets a slot right after the clock change.
-
-    >>> [runs_after_gap(CronTrigger(text, "Europe/Berlin"), "", 1806201000) for text in ("30 2 * * *", "* 2 * * *")]
-    [True, False]
-    """
-    scheduled = [slots for slots in _slots_of(trigger, uid) if slots.local.wall_after(wall_s - 1) == wall_s]
-    return any(slots.gap is DstGap.RUN_AFTER for slots in scheduled)
-
-
-def _skipped_local_time(slots: Slots, after_s: int, through_s: int) -> int | None:
-    change = next_change(slots.zone, after_s, through_s)
-    while change is not None:
-        first = change.at + change.before
-        wall = slots.local.wall_after(first - 1)
-        if wall is not None and wall < first + change.skipped:
-            return wall
-        change = next_change(slots.zone, change.at, through_s)
-    return None
 
 
 def _slots_of(trigger: CronTrigger, uid: str) -> tuple[Slots, ...]:

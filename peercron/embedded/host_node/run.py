@@ -271,7 +271,7 @@ def _import_node(settings: Settings) -> None:
     import_node(with_http=not settings.is_lone)
     import_module("peercron.embedded.host_node.request_connections")
     if settings.seed is not None:
-        import_module("peercron.daemon.seed").seed_command(settings.seed)
+        import_module("peercron.daemon.seed").check_seed(settings.seed, settings.data_dir)
 
 
 def _urls(scheme: str, peers: Sequence[str]) -> tuple[str, ...]:

@@ -160,8 +160,7 @@ class JobTable(Table):
     at: Annotated[
         dt.datetime | None,
         Key(
-            "run once, at this instant; if the instant is older than `misfire.window` when you save the job, its "
-            "slot is skipped without an alert",
+            "run once, at this instant; one that is older than `misfire.window` is refused",
             section="Schedule",
             example="2026-12-24T18:00:00Z",
             limits={"format": "date-time"},

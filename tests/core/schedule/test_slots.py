@@ -28,7 +28,6 @@ from peercron.core.schedule.slots import (
     latest_slots,
     next_slot,
     period_ms,
-    skipped_local_time,
     slots_between,
 )
 
@@ -363,25 +362,6 @@ def test_dst_overlap_decides_how_often_a_repeated_time_fires(
     for start in range(*OVERLAP_DAY, 600_000):
         later = [slot for slot in slots_between(trigger, *OVERLAP_DAY, "", 99) if slot > start]
         assert list(slots_between(trigger, start, OVERLAP_DAY[1], "", 99)) == later
-
-
-@pytest.mark.parametrize(
-    ("expression", "skipped"),
-    [
-        ("59 1 * * *", None),
-        ("59 59 1 * * *", None),
-        ("0 2 * * *", "2027-03-28T02:00"),
-        ("59 2 * * *", "2027-03-28T02:59"),
-        ("0 3 * * *", None),
-        ("30 2 28 3 *", "2027-03-28T02:30"),
-        ("30 2 29 3 *", None),
-    ],
-)
-def test_the_next_local_time_that_a_clock_change_skips_is_found(expression: str, skipped: str | None) -> None:
-    trigger, from_s = CronTrigger(expression, BERLIN), ms("2027-01-01T00:00+00:00") // 1_000
-    found = skipped_local_time(trigger, "", from_s, from_s + 200 * 86_400)
-    assert found == (ms(f"{skipped}+00:00") // 1_000 if skipped else None)
-    assert skipped_local_time(trigger, "", from_s, from_s + 80 * 86_400) is None, "the clocks change later"
 
 
 def test_slots_are_found_across_several_clock_changes() -> None:

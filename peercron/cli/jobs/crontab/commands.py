@@ -100,7 +100,7 @@ def _file_options(command: Command) -> Command:
             metavar="CHANNEL",
             callback=_checked_names,
             shell_complete=complete_channel,
-            help="Tell this channel when a job fails. Repeatable.  [default: nobody]",
+            help="Tell this channel when a job fails. Repeatable.  [default: those of the team or the cluster]",
         ),
         click.option(
             "--on-all",
@@ -195,8 +195,6 @@ def import_(
             f"peercron: {counted(cannot, 'line')} cannot be converted; correct the file, or add --skip", err=True
         )
         return FAILED
-    if options.for_people and not about["notify"]:
-        _warn_that_nobody_hears([job for each in crontabs for job in each.report.jobs])
     by_owner = {owner or each.source.owner: each for each in crontabs}
     if apply_jobs or dry_run:
         title = files[0] if len(files) == 1 else counted(len(crontabs), "file")
@@ -245,14 +243,6 @@ def _print_notes_on_users(crontabs: Sequence[CrontabFile]) -> None:
     jobs = [job for each in crontabs for job in each.report.jobs]
     for note in notes_on_users(jobs, named_users(), of_this_host=all(each.is_of_this_host for each in crontabs)):
         print_line(f"warning: {note}", err=True)
-
-
-def _warn_that_nobody_hears(jobs: Sequence[dict[str, Any]]) -> None:
-    if jobs:
-        has_mail = any(job.get("mailto") for job in jobs)
-        who = "nobody is told when a job fails" + ", because MAILTO only mails its output" * has_mail
-        how = "create a channel with `peercron channel set ops mail ADDRESS`, and import with --notify ops"
-        print_line(f"warning: {who}; {how}", err=True)
 
 
 def _result_text(result: str) -> str:

@@ -240,7 +240,8 @@ async def _with_reverted_moves(state: ClusterState, document: JobsDocument) -> J
 def _for_level(state: ClusterState, spec: JobSpec, notes: dict[str, str]) -> JobSpec:
     """Return the job as the cluster stores it. A file that 0.7.0 accepts must not fail during the upgrade."""
     if (stored := spec_for_level(state, spec)) is not spec:
-        notes[spec.key] = 'overlap: "forbid" is stored only when all members run 0.8.0; apply the job again then'
+        key = 'overlap: "forbid"' if spec.definition.is_forbid_explicit else "notify: []"
+        notes[spec.key] = f"{key} is stored only when all members run 0.8.0; apply the job again then"
     return stored
 
 

@@ -10,7 +10,7 @@ import pytest
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NOTICES_MAX
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind, Silence
-from peercron.core.model.policies import NOBODY, Notify
+from peercron.core.model.policies import DEFAULT_NOTIFY, Notify
 from peercron.core.queries.alerts.recipients import (
     channels_to_remind,
     has_room,
@@ -36,7 +36,7 @@ def notified() -> ClusterState:
 def test_problems_of_jobs_go_to_the_channels_of_the_job_and_others_to_those_of_the_cluster() -> None:
     state = notified()
     assert notify_of(state, ProblemKind.LONG, "default/job") == OURS
-    assert notify_of(state, ProblemKind.FAILED, "default/gone") == NOBODY
+    assert notify_of(state, ProblemKind.FAILED, "default/gone") == DEFAULT_NOTIFY
     assert notify_of(state, ProblemKind.DISK, "default/job") == Notify(("ops",))
 
 
