@@ -12,7 +12,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.stored_format import level_of_field
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_job
-from peercron.formats.jobspec.schema import JOB_KEYS, TASK_KEYS, UNASKED_KEYS
+from peercron.formats.jobspec.schema import JOB_KEYS, TASK_KEYS
 from tests.style.job_keys_page import PAGE, with_tables
 from tests.style.project_tools import ROOT
 from tests.style.write_job_keys import sources
@@ -57,11 +57,6 @@ def test_a_key_has_the_level_of_its_field():
     levels = {field.name: max(2, level_of_field(field)) for field in fields(Definition)}
     stored = {name: levels[field] for name, key in JOB_KEYS.items() if (field := key.stored_as or name) in levels}
     assert stored == {name: JOB_KEYS[name].since for name in stored}
-
-
-def test_no_application_of_0_5_0_is_asked_for_a_later_key():
-    assert {"priority", "lock_per", "for_each"} <= set(UNASKED_KEYS)
-    assert {"declared_params", "keep_result", "timeout"}.isdisjoint(UNASKED_KEYS)
 
 
 def test_a_description_has_no_link_into_the_manual():

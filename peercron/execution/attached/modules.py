@@ -16,7 +16,7 @@ from peercron.execution.attached.processes import AttachedProcess, AttachedProce
 from peercron.execution.constants import IMPORT_S_MAX
 from peercron.execution.interfaces import ExecutionConfig, ImportedModule
 from peercron.execution.job_classes.process_pool import ClassProcessPool, Interpreter, import_environment
-from peercron.formats.jobspec.schema import JOB_KEYS, UNASKED_KEYS
+from peercron.formats.jobspec.schema import JOB_KEYS
 
 #: With this socket, the application reports its state to systemd. A job must not report for it.
 _NOTIFY_VARIABLE: Final = "NOTIFY_SOCKET"
@@ -106,8 +106,7 @@ class DeclaredModules:
             return await self._pool.scan(modules, self._interpreter(declaration))
         answer: asyncio.Future[list[ImportedModule] | None] = asyncio.get_running_loop().create_future()
         self._answers[process] = answer
-        keys = [key for key in JOB_KEYS if key not in UNASKED_KEYS]
-        process.send(messages.Describe(modules=list(modules), keys=keys, parameters=True, sources=True))
+        process.send(messages.Describe(modules=list(modules), keys=list(JOB_KEYS), parameters=True, sources=True))
         try:
             with suppress(TimeoutError):  # the caller then asks the process that is the newest by now
                 return await asyncio.wait_for(answer, IMPORT_S_MAX)

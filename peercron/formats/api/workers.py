@@ -198,14 +198,12 @@ class Imported(TypedDict):
     """The outcome of an import.
 
     changed: how many jobs were created, changed or deleted
-    warnings: which of the declared pools keep other limits, and which jobs need a `concurrency.per_node`
     outdated: says which workers have newer code, if the request has changed nothing for that reason
     """
 
     changed: Count
     skipped: list[SkippedImport]
     outdated: NotRequired[str]
-    warnings: NotRequired[list[str]]
 
 
 class RemoveOfflineBody(JsonObject):

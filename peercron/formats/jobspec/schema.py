@@ -1141,8 +1141,6 @@ MODE_KEYS = {name: key.mode for name, key in JOB_KEYS.items() if key.mode and no
 DEFAULTS_OF_MODE = {name: key.mode for name, key in JOB_KEYS.items() if key.mode and key.in_defaults}
 #: Field of `Definition` -> the key whose value it has; see `Key.stored_as`.
 STORED_KEYS = {key.stored_as: name for name, key in JOB_KEYS.items() if key.stored_as}
-#: An attached application sends these keys unasked, because a node of 0.7.0 does not ask for them.
-UNASKED_KEYS = tuple(name for name, key in JOB_KEYS.items() if key.since >= 6 and key.python is not None)
 DOCUMENT_KEYS = ("version", "owner", "defaults", "calendars", "pools", "channels", "namespaces", "jobs")
 #: Keys that a later version will support. The message for them is "not supported by this version".
 PLANNED_KEYS = frozenset({"limits"})
