@@ -14,7 +14,6 @@ from zoneinfo import ZoneInfo
 
 from peercron.errors import ConfigError, Problem
 from peercron.jobs.foreign_keys import OF_TASK_CLASSES, advice_for
-from peercron.jobs.interfaces import forbids_retries
 from peercron.jobs.job_class import OWN_PROCESS_KEYS, Job, name_of
 from peercron.jobs.keys import NOT_ATTRIBUTES, JobKeys
 from peercron.jobs.outer_decorators import SKIPS_DECORATOR, is_wrapped
@@ -54,7 +53,7 @@ def job_keys(kind: type[Job]) -> dict[str, Any]:
         problems.append(Problem(path, problem))
     if problems:
         raise ConfigError(problems)
-    return _without_retries(found) if forbids_retries(found.get("retry")) else found
+    return found | {"retry": 0} if found.get("retry") is False else found
 
 
 def key_problems(kind: type[Job]) -> list[Problem]:
@@ -111,18 +110,6 @@ def _names_own_variables(env: object) -> bool:
     return isinstance(env, Mapping) and all(
         isinstance(value, Mapping) and value.get("env") == name for name, value in env.items()
     )
-
-
-def _without_retries(table: dict[str, Any]) -> dict[str, Any]:
-    """Make an exception, which has the exit code 1, final for any item. Otherwise the queue would deliver it again."""
-    codes, has_items = table.get("exit_codes", {}), "queue" in table or table.get("mode") == "queue"
-    if has_items and isinstance(codes, dict) and "retry" not in codes and 1 not in _listed(codes.get("success")):
-        table["exit_codes"] = {"no_retry": [1], **codes}
-    return table | {"retry": table["retry"] or 0}
-
-
-def _listed(value: object) -> list[object]:
-    return value if isinstance(value, list) else [value]
 
 
 def _element(table: dict[str, Any]) -> object:

@@ -63,18 +63,9 @@ class Options:
         return (self.delay or 0) if self.at_ms is None else max(0, self.at_ms - now_ms) / 1_000
 
 
-def forbids_retries(retry: object) -> bool:
-    """Return whether a value of the key `retry` says that there is none.
-
-    >>> forbids_retries(False), forbids_retries({"max": 0, "base": "1s"}), forbids_retries(None)
-    (True, True, False)
-    """
-    return (retry.get("max") if isinstance(retry, Mapping) else retry) in (0, "0")
-
-
 def has_one_run(retry: object, guarantee: object) -> bool:
     """Return whether these keys of a job allow each of its calls only one run, as they do for each of its slots."""
-    return forbids_retries(retry) or guarantee == "at_most_once"
+    return (retry.get("max") if isinstance(retry, Mapping) else retry) in (0, "0") or guarantee == "at_most_once"
 
 
 class Put(NamedTuple):

@@ -97,7 +97,7 @@ async def test_home_and_the_pools_count_all_work_that_waits(cluster, page):
 
 
 async def test_home_counts_failed_parts_and_a_failure_is_not_over_while_its_item_waits(cluster, page):
-    retry = {"max": 0, "base": "1h"}
+    retry = {"base": "1h"}
     cluster.add_job({"name": "later", "queue": "later", "retry": retry, "shell": "false"})
     cluster.request("POST", "/v1/queues/default/later/items", {"payload": 1})
     wait_for(lambda: cluster.request("GET", "/v1/jobs/later")["last"], "a failure", 60)

@@ -286,23 +286,27 @@ class OnTable(Table):
 
 class RetryTable(Table):
     max: Annotated[
-        int,
+        int | None,
         Key(
             "how many retries may follow the first attempt: at most 15, or 999 for calls; required if `retry` has"
-            " another key",
+            " another key, except in a job with `queue`",
             example="3",
             default_text="0",
             limits={"minimum": 0, "maximum": limits.CALL_RETRIES_MAX},
             within_team=True,
         ),
-    ]
-    backoff: Annotated[Backoff, Key("how the pauses between attempts grow", example='"fixed"', within_team=True)] = (
-        Backoff.EXPONENTIAL
-    )
+    ] = None
+    backoff: Annotated[
+        Backoff, Key("how the pauses between attempts grow", example='"fixed"', beside=("max = 3",), within_team=True)
+    ] = Backoff.EXPONENTIAL
     base: Annotated[
         str,
         Key(
-            "the pause before the first retry; `jitter` may shorten it", example='"1s"', duration=True, within_team=True
+            "the pause before the first retry; `jitter` may shorten it",
+            example='"1s"',
+            beside=("max = 3",),
+            duration=True,
+            within_team=True,
         ),
     ] = "10s"
     cap: Annotated[
@@ -317,11 +321,17 @@ class RetryTable(Table):
         ),
     ] = msgspec.UNSET
     jitter: Annotated[
-        bool, Key("shorten each pause by a random amount of up to half", example="false", within_team=True)
+        bool,
+        Key(
+            "shorten each pause by a random amount of up to half",
+            example="false",
+            beside=("max = 3",),
+            within_team=True,
+        ),
     ] = True
-    on: Annotated[RetryOn, Key("which node is preferred for a retry", example='"any"', within_team=True)] = (
-        RetryOn.OTHER_NODE
-    )
+    on: Annotated[
+        RetryOn, Key("which node is preferred for a retry", example='"any"', beside=("max = 3",), within_team=True)
+    ] = RetryOn.OTHER_NODE
 
 
 class ExitCodesTable(Table):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import Any, Final
 from unicodedata import normalize
 
@@ -18,11 +19,12 @@ from peercron.core.model.policies import (
     ForEach,
     Keep,
     Misfire,
+    Mode,
     Notify,
     Retry,
 )
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
-from peercron.formats.jobspec.inner_tables import ExitCodesTable, KeepTable, RetryTable
+from peercron.formats.jobspec.inner_tables import ExitCodesTable, KeepTable
 from peercron.formats.jobspec.params import read_job_params, render_params
 from peercron.formats.jobspec.problems import AddProblem, duration_ms
 from peercron.formats.jobspec.references import parse_reference, render_reference
@@ -44,7 +46,7 @@ def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
         add_problem("require", "allowed only with after = …")
     return {
         "misfire": _misfire(table, add_problem),
-        "retry": _retry(table.retry, add_problem),
+        "retry": _retry(table, add_problem),
         "jitter_ms": _jitter_ms(table, add_problem),
         "after": tuple(_job_key(table, name) for name in table.after),
         "for_each": _for_each(table),
@@ -77,7 +79,7 @@ def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
         "include": table.calendar.include,
         "exclude": table.calendar.exclude,
         "move": table.calendar.move,
-        "exit_codes": read_exit_codes(table.exit_codes, add_problem),
+        "exit_codes": _with_final_failures(table, read_exit_codes(table.exit_codes, add_problem), add_problem),
         **read_job_params(table, add_problem),
     }
 
@@ -115,7 +117,7 @@ def render_policies(definition: Definition) -> dict[str, Any]:
     if definition.jitter_ms:
         table["jitter"] = format_duration(definition.jitter_ms)
     if definition.retry != DEFAULTS.retry:
-        table["retry"] = _render_retry(definition.retry)
+        table["retry"] = _render_retry(definition.retry, has_queue=bool(definition.queue))
     return table
 
 
@@ -241,14 +243,33 @@ def _days(duration_ms: int) -> str:
     return format_duration(duration_ms) if duration_ms % _DAY_MS else f"{duration_ms // _DAY_MS}d"
 
 
-def _retry(given: RetryTable | None, add_problem: AddProblem) -> Retry:
-    if given is None:
+def _with_final_failures(table: JobTable, codes: ExitCodes, add_problem: AddProblem) -> ExitCodes:
+    """Return the exit codes by which `retry = 0` holds for items, which a queue would otherwise deliver again.
+
+    An exception has the exit code 1. A command may fail with any code, so only its queue can make a failure final.
+    """
+    if table.retry is None or table.retry.max != 0 or not table.queue:
+        return codes
+    if table.class_:
+        is_decided = codes.retry or 1 in codes.success
+        return codes if is_decided else replace(codes, no_retry=tuple(sorted({1, *codes.no_retry})))
+    if table.mode is not Mode.QUEUE:  # in that mode, the item of a slot has one run
+        queue = _queue(table).removeprefix("default/")
+        advice = f"leave it out, and for one delivery enter: peercron queue set {queue} --max-attempts 1"
+        add_problem("retry.max", f"0 cannot keep the queue from delivering a failed item again; {advice}")
+    return codes
+
+
+def _retry(table: JobTable, add_problem: AddProblem) -> Retry:
+    if (given := table.retry) is None:
         return Retry()
+    if given.max is None and not table.queue:
+        add_problem("retry.max", "required in a job without a queue")
     base_ms = duration_ms("retry.base", given.base, add_problem)
     cap_ms = _default_cap_ms(given.backoff, base_ms)
     if isinstance(given.cap, str):
         cap_ms = duration_ms("retry.cap", given.cap, add_problem)
-    return Retry(given.max, given.backoff, base_ms, cap_ms, given.jitter, given.on)
+    return Retry(given.max or 0, given.backoff, base_ms, cap_ms, given.jitter, given.on)
 
 
 def _default_cap_ms(backoff: Backoff, base_ms: int) -> int:
@@ -259,9 +280,9 @@ def _default_cap_ms(backoff: Backoff, base_ms: int) -> int:
     return max(base_ms, min(base_ms * usual.cap_ms // usual.base_ms, limits.TIMEOUT_MS_MAX))
 
 
-def _render_retry(retry: Retry) -> dict[str, Any]:
+def _render_retry(retry: Retry, *, has_queue: bool) -> dict[str, Any]:
     default = DEFAULTS.retry
-    table: dict[str, Any] = {"max": retry.max}
+    table: dict[str, Any] = {"max": retry.max} if retry.max or not has_queue else {}
     table |= {key: str(value) for key in ("backoff", "on") if (value := getattr(retry, key)) != getattr(default, key)}
     if retry.base_ms != default.base_ms:
         table["base"] = format_duration(retry.base_ms)

@@ -20,7 +20,7 @@ IDLE = [
     ("misfire", {"misfire": "all", "webhook": True}, {"webhook": None, "every": "1h"}),
     ("misfire.max", {"misfire": {"max": 5}, "every": "1h"}, {"misfire": {"policy": "ALL", "max": 5}}),
     ("exit_codes.retry", {"exit_codes": {"retry": [75]}}, {"retry": 2}),
-    ("exit_codes.retry", {"exit_codes": {"retry": 75}, "retry": {"max": "0"}}, {"queue": "q"}),
+    ("exit_codes.retry", {"exit_codes": {"retry": 75}, "retry": {"max": "0"}}, {"queue": "q", "retry": {}}),
     ("mailfrom", {"mailfrom": "cron@example.org"}, {"mailto": "root"}),
     ("ping_also", {"ping_also": ["fail"]}, {"ping": "http://localhost/"}),
     ("keep_result", {"keep_result": 0, "shell": None, "class": "a:B"}, {"queue": "q"}),

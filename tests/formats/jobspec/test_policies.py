@@ -9,6 +9,7 @@ import pytest
 from peercron.core.model.policies import Backoff, FlowPolicy, Keep, Mode, Notify, Overlap, Require, Retry, RetryOn
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_document, read_job
+from peercron.formats.jobspec.policies import render_policies
 from peercron.formats.jobspec.render import render_job
 
 PLAIN = {"name": "a", "every": "1s", "shell": "true"}
@@ -188,3 +189,27 @@ def test_a_default_flow_policy_applies_only_to_jobs_that_begin_flows() -> None:
     jobs = [PLAIN, {"name": "b", "shell": "x", "after": ["a"]}]
     first, second = read_document({"defaults": {"flow": {"within": "4h"}}, "jobs": jobs}).definitions
     assert (first.flow.within_ms, second.flow.within_ms) == (14_400_000, 0)
+
+
+OF_QUEUE = {"name": "mail", "queue": "mail"}
+
+
+@pytest.mark.parametrize("retry", [0, {"max": 0}, {"max": 0, "base": "1s"}], ids=str)
+def test_a_command_cannot_forbid_the_deliveries_of_its_queue(retry):
+    with pytest.raises(ConfigError, match="peercron queue set mail --max-attempts 1"):
+        read_job(OF_QUEUE | {"shell": "true", "retry": retry})
+
+
+@pytest.mark.parametrize(
+    ("codes", "final"), [({}, (1,)), ({"no_retry": [2]}, (1, 2)), ({"success": [1]}, ()), ({"retry": [75]}, ())]
+)
+def test_an_exception_is_final_for_a_class_without_retries(codes, final):
+    spec = read_job(OF_QUEUE | {"class": "shop:Mail", "retry": 0, "exit_codes": codes})
+    assert spec.definition.exit_codes.no_retry == final
+
+
+@pytest.mark.parametrize("task", [{"shell": "true"}, {"class": "shop:Mail"}], ids=str)
+def test_pauses_alone_leave_the_deliveries_to_the_queue_also_after_an_export(task):
+    stored = read_job(OF_QUEUE | task | {"retry": {"base": "1s"}}).definition
+    assert (stored.retry.max, stored.retry.base_ms, stored.exit_codes.no_retry) == (0, 1_000, ())
+    assert read_job(OF_QUEUE | task | {"retry": render_policies(stored)["retry"]}).definition == stored
