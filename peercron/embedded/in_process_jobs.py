@@ -27,7 +27,8 @@ from peercron.execution.attached import messages
 from peercron.execution.attached.declarations import Declaration
 from peercron.execution.attached.messages import Ended, Message
 from peercron.execution.attached.records import lock_record, mark_begun
-from peercron.execution.constants import REASON_CHARS_MAX
+from peercron.execution.attached.shared_process import difference
+from peercron.execution.constants import PROCESSES_MAX, REASON_CHARS_MAX
 from peercron.execution.job_classes.work import result_of
 from peercron.execution.outputs.output import Output
 from peercron.execution.stop_wait import QUIET_S, waiting_text
@@ -44,6 +45,8 @@ NODE_AWAY_S: Final = 30.0
 UNREAD_S: Final = 1.0
 #: When the application stops, a cancelled job gets this long to end.
 CANCEL_S: Final = 1.0
+#: The default of `kill_grace`. The model of jobs has it too, but an application does not load that.
+KILL_GRACE_MS: Final = 10_000
 #: Timeout for closing the connections of a job's client.
 CLOSE_S: Final = 1.0
 #: How long a stopping application waits until the node's log has its results.
@@ -322,7 +325,7 @@ class ApplicationJobs:
         assert kind is not None
         try:
             attempt.mask_references(launch)
-            _check_process(launch)
+            _check_process(launch, insists=kind.in_process is True)
             client = ClusterClient(variables, work["ca"], waits_for_cluster=work["waits_for_cluster"])
             context = context_from(variables, work, client)
         except Exception as error:  # noqa: BLE001 - for example a missing secret; the node must get an end
@@ -395,19 +398,22 @@ class ApplicationJobs:
         self._drop_if_done(attempt)
 
 
-def _check_process(launch: Any) -> None:
-    """Raise ValueError if the job's variables or its directory are not those of this process, which cannot change.
+def _check_process(launch: Any, *, insists: bool) -> None:
+    """Raise ValueError if this process, which cannot change, lacks the job's variables, its directory or its limits.
 
-    Such a job runs here only in the scheduler for development, or if a file gives these keys to a class that insists.
+    Such a job runs here only in the scheduler for development, or if a file gives these keys to a class that `insists`.
     """
-    differing = [name for name, _, value in launch["env"] if os.environ.get(name) != value]
-    if launch["cwd"] and os.path.realpath(launch["cwd"]) != os.getcwd():
-        differing.append("cwd")
-    if differing:
-        advice = "start the application with the job's values, or give the job a process of its own, on Linux"
-        raise ValueError(
-            f"the job runs in the application's process, which has another {', '.join(differing)}; {advice}"
-        )
+    is_set = {
+        "memory_max": launch.get("memory"),
+        "processes_max": launch["processes"] != PROCESSES_MAX,
+        "kill_grace": launch["grace_s"] * 1_000 != KILL_GRACE_MS,
+    }
+    if insists and (keys := ", ".join(key for key, value in is_set.items() if value)):
+        raise ValueError(f"{keys}: needs a process of the job's own; leave out in_process=True, or {keys}")
+    advice = "start the application with the job's values, or give the job a process of its own, on Linux"
+    variables = {name: value for name, _, value in launch["env"]}
+    if problem := difference(variables, launch["cwd"], whose="the application's", advice=advice):
+        raise ValueError(problem)
 
 
 def _advice(attempt: int) -> str:

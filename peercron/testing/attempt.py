@@ -11,9 +11,11 @@ from typing import Any
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import Checkpoint, ReportDefaults
+from peercron.core.model.jobs import Definition
 from peercron.core.model.message_queues import CallProgress
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
+from peercron.core.model.task_kinds import ClassTask, SecretSource
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
 from peercron.core.queries.attempts.inputs import inputs_of
 from peercron.core.queries.flows.elements import typed_params_json
@@ -26,6 +28,7 @@ from peercron.core.queries.runs.params import inherited_names
 from peercron.core.queries.slots.local_slots import local_slot
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.errors import LeaseLost, Refused
+from peercron.execution.attached.shared_process import difference
 from peercron.execution.job_classes.work import result_of
 from peercron.execution.reasons import timed_out
 from peercron.jobs import Facts, Job, RunContext, perform
@@ -69,6 +72,15 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         json_params=json_params,
         **item_facts(state, run),
         **_payload_facts(state, run),
+    )
+
+
+def problem_of_env(definition: Definition | None) -> str:
+    """Return why the job must not run with the test's variables, or "". They stand in for the job's secrets."""
+    env = definition.task.env if definition is not None and isinstance(definition.task, ClassTask) else ()
+    written = {each.name: each.value for each in env if each.source is SecretSource.LITERAL}
+    return difference(
+        written, whose="the test's", advice="set the job's values in the test, as with monkeypatch.setenv"
     )
 
 

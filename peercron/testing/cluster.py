@@ -59,7 +59,7 @@ from peercron.jobs.calls import LOCAL_QUEUES
 from peercron.jobs.class_keys import job_keys
 from peercron.jobs.package_modules import import_parts
 from peercron.system.serialization.json_conversion import StoredValue, to_json, to_param
-from peercron.testing.attempt import AttemptEnd, LocalAttempt, facts_of
+from peercron.testing.attempt import AttemptEnd, LocalAttempt, facts_of, problem_of_env
 from peercron.testing.client import decoded
 from peercron.testing.loop_driver import LoopDriver
 from peercron.testing.outcome import FlowOutcome, Outcome, flow_outcome, outcome_of
@@ -318,7 +318,7 @@ class LocalCluster:
     def _start(self, name: str, start: AttemptRows) -> None:
         run, token, definition = start.run, start.attempt.token, start.definition
         assert isinstance(definition.task, ClassTask), "a LocalCluster has only job classes"
-        if problem := inputs_of(self.state, run, definition).problem:
+        if problem := inputs_of(self.state, run, definition).problem or problem_of_env(definition):
             failed = AttemptFinished(run.id, token, AttemptState.FAILED, self._clock.wall_ms(), retry_after_ms=NO_RETRY)
             self._apply(replace_row(failed, reason=f"cannot start: {problem}"))
             return

@@ -32,7 +32,7 @@ from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.row_copies import replace as replace_row
-from peercron.errors import Refused
+from peercron.errors import DoNotRetry, Refused
 from peercron.execution.job_classes.work import value_json
 from peercron.formats.jobspec.declared_pools import split_pool
 from peercron.formats.jobspec.parse import read_job
@@ -43,7 +43,7 @@ from peercron.jobs.job_class import describe_error, name_of
 from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system.serialization.exception_json import class_path, exception_json
-from peercron.testing.attempt import facts_of
+from peercron.testing.attempt import facts_of, problem_of_env
 from peercron.testing.client import BlockingProxy, LocalClient, checked_priority
 from peercron.testing.inline_runs import Ending, wait_for
 from peercron.views.runs.calls import call_view
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 
 NODE: Final = "test"
 #: The keys of a job that decide what becomes of a call. The others say where and when it runs, or who is told.
-_KEYS: Final = ("retry", "guarantee", "exit_codes", "params", "timeout")
+_KEYS: Final = ("retry", "guarantee", "exit_codes", "params", "timeout", "env")
 #: All jobs have this class in the state, because a function of a test may have no name that can be imported.
 _TARGET: Final = "peercron.jobs:Job"
 #: Pause between two looks at what another thread or task changes.
@@ -215,6 +215,9 @@ class InlineAttempt:
     def __init__(self, calls: HeldCalls, facts: Facts) -> None:
         self._calls, self.run_id, run = calls, facts.run_id, calls.state.runs[facts.run_id]
         self.success_codes = run.definition.exit_codes.success if run.definition is not None else ()
+        problem = problem_of_env(run.definition)
+        #: The end of an attempt that must not start.
+        self.refusal = Ending(error=DoNotRetry(f"cannot start: {problem}")) if problem else None
         self.client: Any = LocalClient(calls, facts)
         self.plain_client: Any = BlockingProxy(self.client, wait_for)
         if (progress := progress_of(calls.state, run)) is not None:

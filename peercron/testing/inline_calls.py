@@ -193,7 +193,9 @@ class _InlineQueues:
             for entry, attempt in attempts:
                 with self._ended_at_interruption(entry, attempt):
                     context = RunContext(attempt.facts, attempt)
-                    ending = await inline_runs.run(entry.kind, context, in_test_thread=self._is_in_test_thread)
+                    ending = attempt.refusal or await inline_runs.run(
+                        entry.kind, context, in_test_thread=self._is_in_test_thread
+                    )
                 self._end(entry, attempt, ending)
 
     def run_sync(self, ids: list[int]) -> None:
@@ -202,7 +204,9 @@ class _InlineQueues:
             for entry, attempt in attempts:
                 with self._ended_at_interruption(entry, attempt):
                     context = RunContext(attempt.facts, attempt)
-                    ending = inline_runs.run_sync(entry.kind, context, in_test_thread=self._is_in_test_thread)
+                    ending = attempt.refusal or inline_runs.run_sync(
+                        entry.kind, context, in_test_thread=self._is_in_test_thread
+                    )
                 self._end(entry, attempt, ending)
 
     @property

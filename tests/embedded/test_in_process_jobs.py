@@ -27,6 +27,7 @@ from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.outputs.pieces import read_pieces
 from peercron.execution.supervisor import Supervisor
+from peercron.formats.jobspec.parse import read_job
 from peercron.jobs import class_loader
 from peercron.jobs.job_class import runs_in_application
 from tests.embedded import in_process_jobs as jobs
@@ -535,6 +536,26 @@ async def test_an_attempt_whose_secret_is_missing_fails_without_a_start(host):
     await host.attach()
     result = await host.result(host.call("notes", (EnvEntry("WORD", SecretSource.ENV, "NO_SUCH_VARIABLE"),)))
     assert (result.outcome, result.reason[:13], jobs.SEEN) == (AttemptState.FAILED, "cannot start:", [])
+
+
+@pytest.mark.parametrize(
+    ("key", "given", "memory"),
+    [
+        ("kill_grace", {"kill_grace_ms": 500}, 0),
+        ("processes_max", {"processes_max": 3}, 0),
+        ("memory_max", {}, 1 << 30),
+    ],
+)
+async def test_a_limit_that_a_file_gives_to_a_job_that_insists_fails_its_attempt(host, key, given, memory):
+    await host.attach()
+    task = ClassTask(f"{MODULE}:notes", memory_max_bytes=memory)
+    result = await host.result(JobClassHarness.launch(host, task, **given))
+    assert (result.outcome, jobs.SEEN) == (AttemptState.FAILED, [])
+    assert f"{key}: needs a process of the job's own" in result.reason
+
+
+def test_the_application_knows_the_default_of_kill_grace():
+    assert read_job({"name": "a", "shell": "true"}).definition.kill_grace_ms == application_jobs.KILL_GRACE_MS
 
 
 async def test_an_attempt_whose_variables_the_process_lacks_fails_without_a_start(host, monkeypatch):
