@@ -1,4 +1,4 @@
-"""Watches a worker's disk, clock, mail and background tasks, and reports their faults to its voter."""
+"""Watches a worker's disk, clock, mail, imports and background tasks, and reports their faults to its voter."""
 
 from __future__ import annotations
 

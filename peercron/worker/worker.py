@@ -147,6 +147,8 @@ class Worker:
             settings, self._data_dir.path, self.supervisor, self.session, self._assignments.has_ended, dependencies.rng
         )
         self._clock, self._health = clock, WorkerHealth(self.id, self.session.reports, dependencies.prober())
+        #: Why the last import has left out Python jobs. Empty: it has not.
+        self.import_problem = ""
         self._faults = self._watch_host(dependencies)
         self._reads: asyncio.Queue[wire.ReadOutput] = asyncio.Queue(output_files.READS_MAX)
         self._reconciler = Reconciler(
@@ -209,8 +211,10 @@ class Worker:
             self._tasks.start(self.import_modules())
 
     async def import_modules(self, *, again: bool = False) -> None:
-        """Import the modules of --import for later attempts, and log their problems. A worker defines no jobs."""
-        for each in await self.supervisor.scan(renew_class_processes=again):
+        """Import the modules of --import for later attempts, and report their problems. A worker defines no jobs."""
+        found = await self.supervisor.scan(renew_class_processes=again)
+        self.import_problem = "; ".join(f"{each.module}: {each.problem}" for each in found if each.document is None)
+        for each in found:
             if each.document is None:
                 more = {"traceback": each.traceback} if each.traceback else {}
                 log.error("import_failed", extra={"module_name": each.module, "reason": each.problem} | more)
@@ -321,9 +325,8 @@ class Worker:
             unsent.has_write_failed &= bool(cause)
             return cause
 
-        return HostFaults(
-            self.session, self._clock, {FaultKind.DISK: disk, FaultKind.MAIL: self._deliveries.mail_fault}
-        )
+        probes = {FaultKind.DISK: disk, FaultKind.MAIL: self._deliveries.mail_fault}
+        return HostFaults(self.session, self._clock, probes | {FaultKind.IMPORTS: lambda: self.import_problem})
 
     def _describe(self) -> MemberInfo:
         settings = self.settings

@@ -108,7 +108,8 @@ def _worker(dice: Random, state: ClusterState) -> Command:
     worker = dice.choice(list(state.workers.values()))
     worker_id, session = worker.info.id, worker.session
     if state.level >= SINCE[SetFaults] and dice.random() < 0.2:
-        kinds = dice.choices(list(FaultKind), k=dice.choice((0, 1, 2)))
+        known = [kind for kind in FaultKind if kind is not FaultKind.IMPORTS or state.level >= 8]
+        kinds = dice.choices(known, k=dice.choice((0, 1, 2)))
         return SetFaults(worker_id, session - (dice.random() < 0.1), tuple(Fault(kind, "why") for kind in kinds))
     uid = dice.choice([*state.jobs, "gone"])
     health = ReportHealth(worker_id, session, (HealthReport(uid, "web", worker_id, dice.random() < 0.8, "why"),))

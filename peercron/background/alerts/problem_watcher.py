@@ -1,8 +1,9 @@
 """Reports problems that a node finds only if it checks for them, such as a late run or a full disk.
 
-Each node reports its own clock, disk, certificate and backups. The leader reports the rest: late and long runs, late
-flows, stalled jobs, jobs without a success, dead letters, stuck calls, nodes that cause repeated runs, tokens that
-expire, and a cluster that cannot lose another voter. The leader also starts reminders of open problems.
+Each node reports its own clock, disk, certificate, backups and imports. The leader reports the rest: late and long
+runs, late flows, stalled jobs, jobs without a success, dead letters, stuck calls, nodes that cause repeated runs,
+tokens that expire, and a cluster that cannot lose another voter.
+The leader also starts reminders of open problems.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import Final
 
 from peercron.access.expiring_tokens import expires_soon, subjects_of
 from peercron.clock import Clock
+from peercron.core import rules
 from peercron.core.apply.alerts.problems import problem_id
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import ReportProblems
@@ -25,7 +27,14 @@ from peercron.core.queries.nodes.late_founders import real_problems
 from peercron.core.reasons import coded, shortened
 from peercron.doctor.cluster.members import of_cluster
 from peercron.doctor.node.certificates import certificate_findings
-from peercron.doctor.node.host import FullDisk, backup_findings, clock_findings, disk_findings, full_disk
+from peercron.doctor.node.host import (
+    FullDisk,
+    backup_findings,
+    clock_findings,
+    disk_findings,
+    full_disk,
+    import_findings,
+)
 from peercron.errors import ProposalError
 from peercron.node.port import NodePort
 from peercron.system.cooperative_iteration import filter_cooperatively, iterate_cooperatively
@@ -52,7 +61,14 @@ REPEATS_ALERTS_MAX: Final = 20
 LEFT_FACTOR: Final = 1.25
 #: Problems that each node reports about itself.
 OWN: Final = frozenset(
-    {ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.DISK_FULL, ProblemKind.CERTIFICATE, ProblemKind.BACKUP}
+    {
+        ProblemKind.CLOCK,
+        ProblemKind.DISK,
+        ProblemKind.DISK_FULL,
+        ProblemKind.CERTIFICATE,
+        ProblemKind.BACKUP,
+        ProblemKind.IMPORT_FAILED,
+    }
 )
 WATCHED: Final = REPORTED - OF_COMPARISONS
 
@@ -112,6 +128,8 @@ class ProblemWatcher:
             ProblemKind.CERTIFICATE: certificate_findings(name, self._certificates, now_ms),
             ProblemKind.BACKUP: backup_findings(name, self._node.counters),
         }
+        if self._node.state.level in rules.IMPORT_PROBLEMS:
+            findings[ProblemKind.IMPORT_FAILED] = import_findings(name, self._node.counters)
         for kind, each in findings.items():
             finding = next((found for found in each if found.severity is not Severity.NOTE), None)
             if finding is not None:

@@ -39,6 +39,7 @@ TOO_SLOW: Final = "s"
     flow_limit=7,
     token_expires=7,
     old_code=8,
+    import_failed=8,
 )
 class ProblemKind(StrEnum):
     """The kinds of problems that send alerts. `model.problem_kinds` declares the rest about them."""
@@ -81,6 +82,7 @@ class ProblemKind(StrEnum):
     FLOW_LIMIT = "flow_limit"  # A job keeps as many unrepaired flows as it can, or has dropped some.
     TOKEN_EXPIRES = "token_expires"  # An access token expires within a week. The leader reports this.
     OLD_CODE = "old_code"  # Another node has a newer version of a module of this member. The leader reports this.
+    IMPORT_FAILED = "import_failed"  # A member cannot import a Python module, or a job of the module is refused.
 
 
 #: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.

@@ -6,16 +6,18 @@ from dataclasses import field
 from enum import StrEnum
 
 from peercron.core.model.members import Member
-from peercron.core.stored_format import since
+from peercron.core.stored_format import since, values_since
 from peercron.core.struct_rows import as_struct
 from peercron.first_use import dataclass
 
 
+@values_since(imports=8)
 class FaultKind(StrEnum):
     DISK = "disk"  # The data directory is full, read-only or broken.
     CLOCK = "clock"
     MAIL = "mail"  # The mail of a job's `mailto` has failed.
     TASK = "task"  # A background task of the worker has died.
+    IMPORTS = "imports"  # A Python module cannot be imported, or a job of the module is refused.
 
 
 @as_struct

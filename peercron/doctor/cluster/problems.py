@@ -29,6 +29,7 @@ _OF_HOSTS: Final = (
     ProblemKind.DISK_FULL,
     ProblemKind.CERTIFICATE,
     ProblemKind.BACKUP,
+    ProblemKind.IMPORT_FAILED,
 )
 _VERBS: Final = {RunState.TIMED_OUT: "timed out", RunState.LOST: "was lost"}
 

@@ -23,6 +23,13 @@ def backup_findings(where: str, counters: Counters) -> Iterator[Finding]:
         yield warning("backup_failed", where, counters.backup_problem, advice)
 
 
+def import_findings(where: str, counters: Counters) -> Iterator[Finding]:
+    """Yield a finding if the last import of this node's Python modules has left out a job."""
+    if counters.import_problem:
+        advice = "correct the module or the job; then enter `peercron reload`, or restart the application"
+        yield warning("import_failed", where, counters.import_problem, advice)
+
+
 # The finding of `peercron doctor` about the clock of this host.
 
 

@@ -1,4 +1,4 @@
-"""Findings of `peercron doctor` from this node's log: recent problems, and modules that could not be imported."""
+"""Findings of `peercron doctor` from this node's log: its recent problems."""
 
 from __future__ import annotations
 
@@ -25,12 +25,11 @@ class Explanation(NamedTuple):
 
     text: str
     advice: str
-    #: True: the event is logged only once, but the problem lasts until the node forgets it, as after a new import.
+    #: True: the event is logged only once, but the problem lasts until the node forgets it.
     lasts: bool = False
     recent_ms: int = RECENT_MS
 
 
-_IMPORT_ADVICE: Final = "correct the module or the job, then: peercron reload"
 #: Event in the log -> its explanation, for problems that an operator must solve. `peercron doctor` warns of them.
 EXPLANATIONS: Final[Mapping[str, Explanation]] = {
     "peer_refused": Explanation(
@@ -39,15 +38,7 @@ EXPLANATIONS: Final[Mapping[str, Explanation]] = {
         "under systemd, `sudo peercron service install --secret-file -` replaces the secret",
     ),
     "rejected_by_member": Explanation("member {peer} rejects this node: {reason}", "follow the advice in the error"),
-    "import_failed": Explanation("cannot import {module_name}: {reason}", _IMPORT_ADVICE, lasts=True),
-    "import_refused": Explanation("not all jobs of {owner} were applied: {reason}", _IMPORT_ADVICE, lasts=True),
     "import_waits": Explanation("the jobs of {owner} are not applied yet: {reason}", "upgrade the other nodes"),
-    "import_skipped": Explanation(
-        "job {job} from an --import module was not applied: {reason}",
-        "if the code of the job has moved from one module to another: peercron job rm {job} && peercron reload; "
-        "otherwise rename the job in its module",
-        lasts=True,
-    ),
     "slices_unreadable": Explanation(
         "the slots of {job} in mode slice are unknown: {reason}",
         "update the time zone data (tzdata) of the node, or correct the schedule of the job",
@@ -107,6 +98,8 @@ REPORTED_ELSEWHERE: Final = frozenset(
         "two_voters",
         "snapshot_failed",
         "backup_failed",
+        "import_failed",
+        "import_refused",
         "session_lost",
         "session_expired",
         "alert_not_sent",

@@ -14,7 +14,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.doctor.cluster.namespaces import of_workers_beside_member
 from peercron.doctor.node.bytecode import bytecode_findings
-from peercron.doctor.node.host import backup_findings, clock_findings, disk_findings
+from peercron.doctor.node.host import backup_findings, clock_findings, disk_findings, import_findings
 from peercron.doctor.node.logged_warnings import RECENT_MS, logged_findings, still_open
 from peercron.node.history.damage import aside_path
 from peercron.node.injected_dependencies import HISTORY
@@ -78,6 +78,7 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
     yield from disk_findings(where, node.settings.data_dir, gauges.log_room)
     yield from history_findings(where, node.history, node.settings.data_dir, now_ms)
     yield from backup_findings(where, node.counters)
+    yield from import_findings(where, node.counters)
     yield from _speed(where, node.counters)
     if gauges.leads and gauges.due_ms is not None and now_ms - gauges.due_ms > OVERDUE_MS_MAX:
         what = f"the leader is {(now_ms - gauges.due_ms) // 1_000} s late with planned work"

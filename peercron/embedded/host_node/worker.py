@@ -55,8 +55,9 @@ async def _report_skipped(
     may_move: bool,
     imported: list[str],
     namespace: str,
+    problems: list[str],
 ) -> list[str]:
-    """Return the keys of the skipped jobs that have moved to the module. If there are none, log the skipped jobs."""
+    """Return the keys of the skipped jobs that have moved to the module. Without any, add the others to `problems`."""
     if not skipped:
         return []
     from peercron.node.python_jobs.jobs_from_modules import (
@@ -72,8 +73,11 @@ async def _report_skipped(
     for each in skipped:
         if each["job"] in rivals.clashes:
             log.error("import_refused", extra={"owner": module, "reason": rivals.clashes[each["job"]]})
+            problems.append(rivals.clashes[each["job"]])
         elif each["job"] not in rivals.outdated:
             log.warning("import_skipped", extra={"job": each["job"], "reason": each["reason"]})
+            if "group" not in each:  # otherwise the job runs in that group, until `_take_over` gets it
+                problems.append(f"{each['job']}: {each['reason']}")
     return []
 
 
@@ -103,11 +107,13 @@ def _check(table: dict[str, Any], defined: dict[str, str], namespace: str) -> No
         raise ConfigError([Problem("", reason)])
 
 
-def _log_refusal(module: str, prefix: str, error: Exception) -> None:
+def _log_refusal(module: str, prefix: str, error: Exception) -> list[str]:
+    """Return the reason in a list. It is empty if the token may define no jobs, which a jobs.toml then does."""
     advice = "the token needs --namespace; or define the jobs in a jobs.toml"
     hint = {"advice": advice} if isinstance(error, Refused) and error.code == "forbidden" else {}
     reason = "; ".join(line.removeprefix("jobs[0].") for line in str(error).splitlines())
     log.error("import_refused", extra={"owner": module, "reason": prefix + reason} | hint)
+    return [] if hint else [prefix + reason]
 
 
 class HostWorker:
@@ -128,6 +134,8 @@ class HostWorker:
         self._imported: list[str] = []
         #: Its requests whose jobs were skipped, because the module has defined them for another group.
         self._waiting: list[dict[str, Any]] = []
+        #: Why it has left out jobs.
+        self._problems: list[str] = []
         #: The header with the versions of these modules.
         self._code: dict[str, str] = {}
         #: Its requests that have changed nothing, because other workers have newer code.
@@ -197,29 +205,32 @@ class HostWorker:
     async def _import(self, worker: Worker) -> None:
         executor, self._targets, self._waiting, self._outdated = worker.supervisor, None, [], []
         targets: dict[str, str] = {}
+        self._problems = []
         scanned = await executor.scan(renew_class_processes=False)
         modules = _with_checked_pools(scanned)
         self._code = {CODE_HEADER: encode_code(worker.id, {each.module: each.digest for each in scanned})}
         self._imported = [each.module for each in modules]
         for index, found in enumerate(modules, 1):
             targets |= await self._define(found, executor, [key for each in modules[index:] for key in each.targets()])
-        self._targets = targets
+        self._targets, worker.import_problem = targets, "; ".join(self._problems)
 
     async def _define(self, found: ImportedModule, executor: Executor, kept: list[str]) -> dict[str, str]:
         """Define the jobs of a module, and return their targets. Later modules may take over the jobs in `kept`."""
         if found.document is None:
             more = {"traceback": found.traceback} if found.traceback else {}
             log.error("import_failed", extra={"module_name": found.module, "reason": found.problem} | more)
+            self._problems.append(f"{found.module}: {found.problem}")
             return {}
         for module, reason in found.document.get("failed", {}).items():  # the request could not spare its jobs
             log.error("import_failed", extra={"module_name": found.module, "reason": f"{module}: {reason}"})
+            self._problems.append(f"{module}: {reason}")
             return {}
         tables = found.document["jobs"]
         try:
             return await self._send(found, tables, executor, kept)
         except (ConfigError, Refused) as error:
             if error.code == "forbidden" or not tables:
-                _log_refusal(found.module, "", error)
+                self._problems += _log_refusal(found.module, "", error)
                 return {}
         return await self._define_each(found, executor, kept)
 
@@ -239,7 +250,8 @@ class HostWorker:
                 break
             waiting = [table for table, _ in refused]  # a job may need one that comes after it
         for table, why in refused:
-            _log_refusal(found.module, f"{table['class'].rpartition(':')[2]}: ", why)
+            reasons = _log_refusal(found.module, f"{table['class'].rpartition(':')[2]}: ", why)
+            self._problems += reasons
         return targets
 
     async def _send(
@@ -270,7 +282,13 @@ class HostWorker:
             skipped, may_move = answer["skipped"], "moved" not in body
             if not (
                 moved := await _report_skipped(
-                    skipped, module, executor, may_move=may_move, imported=self._imported, namespace=self._namespace
+                    skipped,
+                    module,
+                    executor,
+                    may_move=may_move,
+                    imported=self._imported,
+                    namespace=self._namespace,
+                    problems=self._problems,
                 )
             ):
                 self._waiting += [body] * any("group" in each for each in skipped)

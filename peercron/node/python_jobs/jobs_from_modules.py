@@ -49,9 +49,8 @@ PROPOSAL_S: Final = 10.0
 PAUSE_S: Final = 1.0
 #: An import is also retried after these error codes, although they are not marked `retryable`.
 _TEMPORARY: Final = frozenset({"unsupported", "unknown_outcome"})
-#: Names of the log events that report a failed import. Each import first removes these events from PROBLEMS, the recent
-#: warnings. It logs them again if the problem persists.
-_WARNINGS: Final = frozenset({"import_failed", "import_outdated", "import_refused", "import_waits"})
+#: Each import removes these events from PROBLEMS, the recent warnings. It logs them again if the problem persists.
+_WARNINGS: Final = frozenset({"import_outdated", "import_waits"})
 
 
 class ReplicatedState(Protocol):

@@ -1,6 +1,6 @@
-"""Collects problems with the modules of --import, for `peercron status` and the dashboard.
+"""Collects problems with the modules of --import, for `peercron status`, the dashboard, the doctor and alerts.
 
-The problems are not part of the replicated state. Each node sends its problems to the nodes that it is connected to.
+The status shows them at once, and without a leader: each node sends its problems to the nodes that it is connected to.
 """
 
 from __future__ import annotations
@@ -42,6 +42,7 @@ class ImportProblems:
             for module, reason in problems.items()
         ]
         self._own = tuple(texts[:PROBLEMS_MAX])
+        self._driver.counters.import_problem = "; ".join(_sentence(*each) for each in self._own)
 
     def send(self) -> None:
         """Send this node's problems, if any, to the other nodes."""
@@ -64,4 +65,8 @@ class ImportProblems:
             for problem in problems:
                 nodes.setdefault(problem, []).append(str(self._name_of(member)))
         for (module, reason), names in nodes.items():
-            yield f"{', '.join(names)} cannot import the jobs of {module}: {reason}"
+            yield f"{', '.join(names)} {_sentence(module, reason)}"
+
+
+def _sentence(module: str, reason: str) -> str:
+    return f"cannot import the jobs of {module}: {reason}"

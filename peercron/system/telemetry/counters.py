@@ -38,6 +38,8 @@ class Counters:
     backup_ms: int | None = None
     #: Why its last try to save one failed. Empty: it did not.
     backup_problem: str = ""
+    #: Why its last import has left out Python jobs. Empty: it has not.
+    import_problem: str = ""
     #: The comparisons of states that this node has led, by outcome.
     comparisons: Counter[str] = field(default_factory=Counter)
     #: The requests over HTTP and over the host's socket, by method, route and class of status; and their durations.

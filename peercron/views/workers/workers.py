@@ -124,6 +124,7 @@ REMEDIES: Final = {
     FaultKind.CLOCK: "check the time service there with timedatectl",
     FaultKind.MAIL: "correct the worker's sendmail or --smtp, or the job's mailto",
     FaultKind.TASK: "restart the worker, and look for task_failed in its log",
+    FaultKind.IMPORTS: "correct the module or the job, and restart the worker or its application",
 }
 
 

@@ -214,3 +214,16 @@ async def test_old_code_sends_an_alert_only_if_it_outlasts_a_deployment(site: Si
     assert "old_code n1" in await look(watcher, site, DEPLOYMENT_S / 2)
     done(state, ReportCode(own, (("import:shop", "2"),), ()), state.now_ms)
     assert "old_code n1" not in await look(watcher, site)
+
+
+@pytest.mark.parametrize(("level", "alerts"), [(7, False), (8, True)])
+async def test_a_failed_import_is_one_finding_and_sends_an_alert(
+    site: Site, watcher: ProblemWatcher, level: int, alerts: bool
+) -> None:
+    site.node.state.level = level
+    site.node.counters.import_problem = "cannot import the jobs of shop: ValueError"
+    assert ("import_failed n1" in await look(watcher, site)) is alerts
+    findings = (await site.get("/v1/doctor")).json["findings"]
+    assert [row["what"] for row in findings if "import" in row["check"]] == [site.node.counters.import_problem]
+    site.node.counters.import_problem = ""
+    assert "import_failed n1" not in await look(watcher, site)

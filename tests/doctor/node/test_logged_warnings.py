@@ -33,17 +33,13 @@ def test_a_refused_peer_is_explained() -> None:
     assert finding.what == "a connection with b failed: wrong {secret} (7 times)"
 
 
-def test_a_job_that_moved_to_another_module_can_be_deleted_with_the_given_command() -> None:
-    (finding,) = logged_findings("node a", [problem("import_skipped", job="ops/report", reason="it exists")], NOW_MS)
-    assert "peercron job rm ops/report && peercron reload" in finding.advice
-
-
 @pytest.mark.parametrize(
     ("event", "age_ms", "is_found"),
     [
         ("peer_refused", RECENT_MS, True),
         ("peer_refused", RECENT_MS + 1, False),
-        ("import_failed", RECENT_MS * 100, True),
+        ("running_without_address", RECENT_MS * 100, True),
+        ("import_failed", 0, False),
         ("ping_not_sent", 70_000, True),
         ("ping_not_sent", 180_000, False),
         ("beat_not_sent", 180_000, False),

@@ -26,7 +26,7 @@ class Site:
     def _node(self, name: str) -> ImportProblems:
         other = "b" if name == "a" else "a"
         replica = SimpleNamespace(me=name, mail=lambda peer, _, body: self.nodes[peer].on_mail(name, body))
-        driver: Any = SimpleNamespace(replica=replica, connected={other})
+        driver: Any = SimpleNamespace(replica=replica, connected={other}, counters=SimpleNamespace())
         return ImportProblems(driver, lambda member: f"n-{member}", self.clock.monotonic)
 
 
@@ -74,9 +74,11 @@ def test_a_node_without_problems_sends_no_message() -> None:
 
 def test_a_problem_with_a_path_that_is_not_utf_8_can_be_sent() -> None:
     at: Any = driver("a", "b")
+    at.counters = SimpleNamespace()
     problems = ImportProblems(at, str, ManualClock().monotonic)
     problems.set({"shop": "cannot open " + b"/srv/caf\xe9".decode(errors="surrogateescape")})
     problems.send()
     ((_, _, body),) = at.replica.mails
     assert pack(body)
+    assert at.counters.import_problem == r"cannot import the jobs of shop: cannot open /srv/caf\udce9"
     assert list(problems.notes()) == [r"a cannot import the jobs of shop: cannot open /srv/caf\udce9"]

@@ -29,3 +29,12 @@ def test_a_fault_is_stored_once_and_cleaned_and_a_flood_is_ignored(single) -> No
     assert (fault.cause[:5], len(fault.cause), len(line.all(ClusterTime))) == (r"\x1b[", REASON_LENGTH_MAX, 3)
     assert list(single.state.problems) == ["workers_faulty web"]
     assert (entries_for(()), single.state.problems) == (1, {})
+
+
+@pytest.mark.parametrize(("level", "kinds"), [(7, ["disk"]), (8, ["disk", "imports"])])
+def test_a_failed_import_is_a_fault_from_level_8_on(single, level: int, kinds: list[str]) -> None:
+    line = single.join("w")
+    single.state.level = level
+    line.say(HostReport(1, (("disk", "full"), ("imports", "shop: ValueError"))))
+    single.run(0.1)
+    assert [fault.kind for fault in single.state.workers["w.01"].faults] == kinds
