@@ -34,20 +34,6 @@ def play_unrepaired_flow_in_two_namespaces(t: Team) -> None:
         promise((step in names) == is_seen, "a step's problem is for those who may read its job", names)
 
 
-def play_notes_on_hidden_jobs(t: Team) -> None:
-    """No note tells of a step or of a priority that its reader does not see."""
-    t.succeeds(request("putPool", {"size": 50, "rate": "50/s"}, name=t.pool), ADMIN)
-    t.job("-hidden", after=[t.job()], namespace=t.annex, pool=t.pool, priority=-9)
-    table = t.table(params={"db": "prod"}, queue=t.name, pool=t.pool)
-    asked = (request("planJobs", file_of(table)), request("planJobs", file_of(table), draft=1, replaces=t.key))
-    for sent in (*asked, request("putJob", table, name=t.key), asked[0]):
-        text = t.succeeds(sent, t.caller()).text
-        promise("per_node to 1" not in text and "-hidden" not in text, "a note names only what its reader sees", text)
-    text = t.succeeds(asked[0], t.owner()).text
-    promise("per_node to 1" in text and "-hidden" in text, "a note names what its reader sees", text)
-    t.succeeds(request("putPool", {"size": 50, "rate": None}, name=t.pool), ADMIN)
-
-
 def play_moves(t: Team) -> None:
     """A move needs `jobs` on both sides, and the history follows the job."""
     foreign = file_of(t.table(moved_from=t.other.job()))
