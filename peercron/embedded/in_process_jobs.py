@@ -22,6 +22,7 @@ from peercron.clock import SystemClock
 from peercron.core.dropped_results import with_dropped
 from peercron.embedded.job_modules import JobModules
 from peercron.embedded.job_runs import Ending, JobRun, JobRunner, log_failure, log_retry
+from peercron.errors import Problem
 from peercron.execution import reasons
 from peercron.execution.attached import messages
 from peercron.execution.attached.declarations import Declaration
@@ -187,6 +188,12 @@ class ApplicationJobs:
         self._loading: asyncio.Task[None] | None = None
         self._is_leaving = False
         self._imported_s = -math.inf
+        self._refusals: dict[str, list[str]] = {}
+
+    def refusals(self) -> list[Problem]:
+        """Return why the last import has refused jobs of this process's modules."""
+        modules = self._declaration["modules"] if self._declaration is not None else ()
+        return [Problem(module, reason) for module in modules for reason in self._refusals.get(module, ())]
 
     def awaits_import(self, *, may_block_loading: bool) -> bool:
         """Return whether the node has yet to define the jobs. `may_block_loading`: they may wait for the caller."""
@@ -232,7 +239,7 @@ class ApplicationJobs:
                 found = [self._modules.describe(module, sources=message.sources) for module in message.modules]
                 self._send(messages.Described(found))
             case messages.Imported():
-                self._imported_s = message.loaded_s
+                self._imported_s, self._refusals = message.loaded_s, message.refusals or {}
             case messages.Failed():
                 _log_report(message)
             case _:  # about an attempt that is over

@@ -279,7 +279,7 @@ class Node:
     async def ready(self, timeout_s: float = 30.0) -> None:
         """Wait until there is a leader, the node has caught up, and the cluster takes calls and has the jobs.
 
-        Raises TimeoutError after `timeout_s` seconds.
+        Raises ConfigError if the cluster has refused a job's definition, and TimeoutError after `timeout_s` seconds.
         """
         clock = SystemClock()
         until_s = clock.monotonic() + timeout_s
@@ -296,6 +296,8 @@ class Node:
                 advice = "pass a longer timeout_s, or see the application's log"
                 raise TimeoutError(f"the import of the jobs has not ended after {timeout_s:g} s: {advice}")
             await asyncio.sleep(POLL_S)
+        if self._jobs is not None and (problems := self._jobs.refusals()):
+            raise ConfigError(problems)
 
     def _why_not_ready(self, timeout_s: float) -> str:
         """Return "" if the cluster takes calls."""

@@ -91,7 +91,7 @@ class NodeInThread:
             return self._client
 
     def ready(self, timeout_s: float = 30.0) -> None:
-        """Wait until the cluster takes calls and has the jobs; see `Node.ready`. Raises TimeoutError."""
+        """Wait until the cluster takes calls and has the jobs; see `Node.ready` for its errors."""
         if has_running_loop():
             raise RuntimeError("`ready` would block the event loop: write `await asyncio.to_thread(node.ready)`")
         # `asyncio.run` would replace the handler of SIGINT in the main thread, by which uWSGI ends its workers.

@@ -40,7 +40,10 @@ create_app("imported")
 PROGRAM = """
 import peercron, sys, time
 node = peercron.start_in_thread(jobs=["shop"], in_process=sys.argv[1] != "own process")
-node.ready(90)
+try:
+    node.ready(90)
+except peercron.errors.ConfigError as error:
+    print("ready raises", [problem.message.partition(":")[0] for problem in error.problems], file=sys.stderr)
 from shop.billing import create_app
 try:
     create_app("late")
@@ -71,6 +74,7 @@ def test_each_function_of_a_package_runs_or_is_in_the_log(tmp_path: Path, where:
             environ["PEERCRON_TOKEN"] = fleet.request("POST", "/v1/tokens", body | {"namespace": "default"})["token"]
         else:
             logged.append("extras:forgotten does not run")
+        logged += ["ready raises ['bad_hour', "] * (where != "plain node")
         if where == "plain node":
             command = ["-m", "peercron", "--http", http, "--import", "shop", "--data-dir", "node"]
         elif where == "own process":
@@ -81,3 +85,5 @@ def test_each_function_of_a_package_runs_or_is_in_the_log(tmp_path: Path, where:
         app.start(sys.executable, "-B", *command, cwd=folder)
         until(lambda: set(done.read_text().split()) == runs, "a run of each function")
         until(lambda: all(text in app.log for text in logged), "the reasons")
+        if where == "worker":
+            until(lambda: "bad_hour: schedule" in str(fleet.request("GET", "/v1/workers")), "the worker's fault")

@@ -123,6 +123,24 @@ def test_calls_failures_timeouts_and_the_context_work(tmp_path):
     assert program.output.count(WARNING) == 1
 
 
+def test_ready_raises_the_problems_of_the_jobs_that_are_refused(tmp_path):
+    jobs = """
+import peercron
+
+@peercron.cron("0 25 * * *")
+def late(): ...
+
+@peercron.job(timeout="soon")
+def soon(): ...
+
+@peercron.job(priority=1)
+def first(): ...
+"""
+    write(tmp_path, {"jobs.py": jobs, "main.py": "import peercron\npeercron.start_in_thread(jobs=['jobs']).ready()"})
+    error = run("win32", tmp_path, "main.py", code=1).partition("ConfigError: ")[2]
+    assert all(f"jobs: {text}" in error for text in ("late: schedule", "soon: timeout", "first: priority")), error
+
+
 def test_a_second_process_sends_its_calls_to_the_first_and_takes_over(tmp_path):
     write(tmp_path, {"jobs.py": JOBS, "main.py": SERVER})
     with started("win32", tmp_path, "main.py") as first:

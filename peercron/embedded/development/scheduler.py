@@ -67,7 +67,7 @@ async def running_node(folder: Path, processes: AttachedProcesses) -> AsyncItera
 async def _define_jobs(api: NodeApi, processes: AttachedProcesses) -> None:
     await api.reload_modules()
     for process in processes.declared:
-        process.send(messages.Imported(math.inf))  # no further import follows
+        process.send(messages.Imported(math.inf, api.job_imports.refusals))  # no further import follows
 
 
 def _settings(address: str, scratch: Path) -> DevelopmentSettings:

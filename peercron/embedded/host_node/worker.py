@@ -205,7 +205,7 @@ class HostWorker:
     async def _import(self, worker: Worker) -> None:
         executor, self._targets, self._waiting, self._outdated = worker.supervisor, None, [], []
         targets: dict[str, str] = {}
-        self._problems = []
+        self._problems, self._attached.refusals = [], {}
         scanned = await executor.scan(renew_class_processes=False)
         modules = _with_checked_pools(scanned)
         self._code = {CODE_HEADER: encode_code(worker.id, {each.module: each.digest for each in scanned})}
@@ -252,6 +252,7 @@ class HostWorker:
         for table, why in refused:
             reasons = _log_refusal(found.module, f"{table['class'].rpartition(':')[2]}: ", why)
             self._problems += reasons
+            self._attached.refusals.setdefault(found.module, []).extend(reasons)
         return targets
 
     async def _send(

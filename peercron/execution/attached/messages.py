@@ -155,6 +155,8 @@ class Imported(Message, kind="imported"):
     """The import of the declaration with this `loaded_s` is over: the cluster has each job that it accepts."""
 
     loaded_s: float
+    #: Module -> why the cluster has refused jobs of it. None: the node is of release 0.7.0.
+    refusals: dict[str, list[str]] | None = None
 
 
 @dataclass(frozen=True)

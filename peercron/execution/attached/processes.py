@@ -56,6 +56,8 @@ class AttachedProcesses:
         self.serving: list[AttachedProcess] = []
         #: True: the node stops, or takes no runs from its start on. So an attempt does not wait for a process.
         self.is_closed = False
+        #: Module -> why the last import has refused the definitions of jobs.
+        self.refusals: dict[str, list[str]] = {}
         self.on_message: list[Callable[[AttachedProcess, Message], None]] = []
         #: Called when a process has declared its jobs, begins to leave, or is gone.
         self.on_change: list[Callable[[], None]] = []
@@ -97,7 +99,7 @@ class AttachedProcesses:
         for each in self.declared:
             if each.imported_s != (loaded_s := each.declaration["loaded_s"]):
                 each.imported_s = loaded_s
-                each.send(messages.Imported(loaded_s))
+                each.send(messages.Imported(loaded_s, self.refusals))
 
     async def changed(self) -> None:
         """Wait for the next change of the processes."""

@@ -154,6 +154,8 @@ class JobImports:
     ) -> None:
         self._cluster, self._executor, self._problems = cluster, executor, problems
         self._node_id, self._is_application = node_id, is_application
+        #: Module -> why the last import has refused the definitions of jobs. Each import changes it in place.
+        self.refusals: dict[str, list[str]] = {}
         self._imported: list[str] = []
         #: The modules of the last import, and their digests by the owners of their jobs.
         self._found: list[ImportedModule] = []
@@ -225,6 +227,7 @@ class JobImports:
     async def _apply_all(self) -> list[ModuleResult]:
         found, self._held_back, self._outside = self._found, set(), []
         PROBLEMS.forget(_WARNINGS)
+        self.refusals.clear()
         if self._node_id and any(self._digests.values()):  # failures alone are logged without a leader
             with suppress(ProposalError):  # the node is no member any more
                 await self._propose("", self._report)
@@ -280,6 +283,7 @@ class JobImports:
             reason = "; ".join(str(error).splitlines())
             log.error("import_refused", extra={"owner": f"{IMPORT_OWNER}{found.module}", "reason": reason})  # noqa: TRY400
             return ModuleResult(found.module, len(found.document["jobs"]), reason)
+        self.refusals[found.module] = list(jobs.refusals)
         for module, reason in jobs.failed.items():
             log.error("import_failed", extra={"module_name": module, "reason": reason})
         rivals = await self._rivals(found)
