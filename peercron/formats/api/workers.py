@@ -21,7 +21,7 @@ class FaultView(TypedDict):
     cause: the worker's own words, from when the fault began
     """
 
-    kind: Literal["disk", "clock", "mail", "task"]
+    kind: Literal["disk", "clock", "mail", "task", "imports"]
     cause: str
     remedy: str
 
