@@ -73,7 +73,7 @@ def _save(
         return
     if changes[0]["job"] == key:
         route = routes.PUT_JOB.of(key)
-    elif not yes and _confirm(options, f"Move {short_name(key)} to the new name? Otherwise both jobs run."):
+    elif yes or _confirm(options, f"Move {short_name(key)} to the new name? Otherwise both jobs run."):
         route = routes.MOVE_JOB.of(key)
     else:
         route, headers = routes.CREATE_JOB, {}
@@ -92,8 +92,8 @@ def _keep(text: str) -> str:
 def _plan(options: Options, key: str, document: dict[str, Any]) -> list[Change]:
     """Return the changes of an edit. That of a single job is one by hand, which may end any pause."""
     changes = plan_changes(options, document, prune=False, take_over=True)["changes"]
-    if len(changes) > 1:
-        return plan_changes(options, document, prune=False)["changes"]
+    if len(changes) > 1:  # a text that has lost the edited job may have renamed it
+        return plan_changes(options, document, prune=False, keep=any(each["job"] == key for each in changes))["changes"]
     if not changes or changes[0]["job"] != key:
         return changes
     params = {"draft": 1, "replaces": key}

@@ -114,6 +114,20 @@ def test_a_changed_name_moves_or_copies_the_job(hello: Shell, tmp_path: Path, an
     assert hello.ok("job", "list", "-o", "name").split() == names
 
 
+def test_a_changed_name_moves_the_job_if_nothing_is_asked(hello: Shell, tmp_path: Path) -> None:
+    hello("job", "edit", "hello", "--yes", EDITOR=editor(tmp_path, "s/hello/hi/"))
+    assert hello.ok("job", "list", "-o", "name").split() == ["hi"]
+
+
+def test_a_changed_name_beside_a_further_job_needs_moved_from(hello: Shell, tmp_path: Path) -> None:
+    renamed = editor(
+        tmp_path, 's/"hello"/"other"\\nshell = "false"\\n[[jobs]]\\nname = "hi"/', '$ a moved_from = "hello"'
+    )
+    done = hello("job", "edit", "hello", "--yes", EDITOR=renamed, stdin="y\n")
+    assert 'add moved_from = "hello"' in done.stderr
+    assert sorted(hello.ok("job", "list", "-o", "name").split()) == ["hi", "other"]
+
+
 def test_a_taken_name_is_not_blamed_on_another_change(hello: Shell, tmp_path: Path) -> None:
     hello.ok("job", "add", "hi", "--shell", "false")
     refused = hello(
