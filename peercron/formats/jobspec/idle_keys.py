@@ -37,6 +37,10 @@ def _takes_only_items(job: Job) -> bool:
 
 
 _ONLY_TIMED: Final = "allowed only with schedule, every or at"
+_ALERTS: Final = _Need(
+    lambda job: job["notify"].get("to") not in ([], ()),
+    "allowed only in a job that alerts; name a channel in notify.to",
+)
 #: Path of a key -> what the job must have for its effect.
 _NEEDS: Final = {
     "timezone": _Need(
@@ -57,6 +61,8 @@ _NEEDS: Final = {
     "keep_result": _Need(lambda job: job.get("queue"), "allowed only in a job that takes calls from a queue"),
     "mailfrom": _Need(lambda job: job.get("mailto"), "allowed only with mailto"),
     "ping_also": _Need(lambda job: job.get("ping") or job.get("ping_reference"), "allowed only with ping"),
+    "notify.after": _ALERTS,
+    "notify.remind": _ALERTS,
     "pause": _Need(lambda job: job.get("paused") is not None, "allowed only with paused = true"),
 }
 _PATHS: Final = [(path, *path.partition(".")[::2]) for path in _NEEDS]

@@ -27,6 +27,8 @@ IDLE = [
     ("overlap", {"overlap": "forbid", "queue": "q"}, {"mode": "queue", "every": "1h"}),
 ]
 REFUSED = [
+    ("notify.remind", {"notify": {"to": [], "remind": "1d"}}, {"notify": {"remind": "1d"}}),
+    ("notify.after", {"notify": {"to": [], "after": 3}}, {"notify": {"to": ["ops"], "after": 3}}),
     ("failback_after", {"mode": "standby", "failback": "never", "failback_after": "5m"}, {"failback": "auto"}),
     ("pause", {"pause": {"why": "new disks"}}, {"paused": True}),
     ("flow", {"flow": "forbid", "after": ["b"]}, {"after": ["b", "c"]}),
