@@ -140,3 +140,13 @@ async def test_the_chosen_theme_outlives_the_page(page):
     await page.reload()
     await page.wait("document.querySelector('[aria-pressed=true]')?.textContent === 'Dark'")
     assert await page.look("getComputedStyle(document.body).backgroundColor") == "rgb(12, 13, 17)"
+
+
+async def test_the_channels_say_how_the_cluster_gets_one_until_it_has_one(cluster, page):
+    cluster.request("PUT", "/v1/channels/ops", {"kind": "command", "target": "true"})
+    await go(page, "#/settings", "Settings")
+    await page.says(".card footer", "peercron alert route cluster NAME")
+    cluster.request("PUT", "/v1/alerts/cluster", {"channels": ["ops"]})
+    await page.reload()
+    await page.says(".card .tag", "cluster")
+    assert "alert route" not in await page.text(".card")

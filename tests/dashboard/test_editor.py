@@ -190,3 +190,58 @@ async def test_what_the_user_does_not_touch_stays_as_it_is(cluster, page, tmp_pa
     await confirm(page, "Run now")
     wait_for(lambda: cluster.ledger("odd"), "the end of the run")
     assert (tmp_path / "param").read_bytes() == b"one\ntwo\r\nthree"
+
+
+TIMED = {"timezone": "Asia/Tokyo", "misfire": {"policy": "all", "max": 5}, "jitter": "5s"}
+TIMED |= {"calendar": {"exclude": ["holidays"]}}
+
+
+@pytest.mark.parametrize(("start", "kept"), [("At an interval", TIMED), ("Once", TIMED), ("By hand", {})])
+async def test_another_start_keeps_only_the_keys_that_apply_to_it(cluster, page, start, kept):
+    cluster.request("PUT", "/v1/calendars/holidays", {"days": ["01-01"]})
+    cluster.add_job(REPORT | TIMED | {"name": "timed", "not_before": "2020-01-01"})
+    await go(page, "#/edit/default%2Ftimed", "Edit timed")
+    await page.choose("[name=starts]", start)
+    if start == "Once":
+        await page.fill("[name=at]", "2999-06-01T06:00:00")
+    if kept:
+        assert await value_of(page, "[name=timezone]") == "Asia/Tokyo"
+    await saved(page, "Save")
+    assert {key: value for key, value in job(cluster, "timed").items() if key in TIMED} == kept
+
+
+async def test_a_refused_key_that_the_form_hides_can_be_removed(cluster, page):
+    cluster.add_job(REPORT | {"name": "retried", "retry": 3, "exit_codes": {"retry": [75], "success": [3]}})
+    await go(page, "#/edit/default%2Fretried", "Edit retried")
+    await page.fill("[name='retry.max']", "")
+    await page.click(".checks button", "Remove exit_codes.retry")
+    await page.says(".checks", "The definition is valid")
+    await saved(page, "Save")
+    assert job(cluster, "retried")["exit_codes"] == {"success": [3]}
+
+
+async def test_an_overlap_that_does_not_apply_to_a_queue_is_refused_at_its_field(cluster, page):
+    await page.choose("[name=overlap]", "Replace the run")
+    await page.choose("[name=starts]", "For a queue's items")
+    await page.fill("[name=queue]", "inbox")
+    await page.wait("document.querySelector('[name=overlap][aria-invalid=true]') !== null")
+    await page.click(".checks button", "Remove overlap")
+    await page.says(".checks", "The definition is valid")
+    await saved(page, "Save")
+    assert job(cluster)["queue"] == "inbox"
+
+
+async def test_a_job_without_channels_is_quiet_only_by_choice(cluster, page):
+    assert await value_of(page, "[name=quiet]") == ""
+    await page.choose("[name=quiet]", "Alert nobody")
+    await saved(page, "Save as revision 2")
+    await go(page, EDIT, "Edit report")
+    await page.fill("[name='notify.to']", "")  # presses Backspace
+    await page.fill("[name=timeout]", "15m")
+    assert await value_of(page, "[name=quiet]") == "quiet"
+    await saved(page, "Save as revision 3")
+    assert job(cluster)["notify"] == {"to": []}
+    await go(page, EDIT, "Edit report")
+    await page.choose("[name=quiet]", "Alert team or cluster")
+    await saved(page, "Save as revision 4")
+    assert "notify" not in job(cluster)

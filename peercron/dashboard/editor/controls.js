@@ -112,7 +112,7 @@ export class Controls {
     }
     /** @param {KeyboardEvent & {target: HTMLInputElement}} event */
     function onkeydown(event) {
-      if (event.key === "Backspace" && !event.target.value) set(words.slice(0, -1));
+      if (event.key === "Backspace" && !event.target.value && words.length) set(words.slice(0, -1));
       if (event.key !== "Enter" && event.key !== ",") return;
       event.preventDefault();
       add(event);

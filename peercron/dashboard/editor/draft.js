@@ -35,9 +35,25 @@ async function plan(job, replaces) {
  */
 export async function readStored(key, job) {
   const known = job ?? (await read(`/v1/jobs/${part(key)}`));
-  const { definition } = await plan(await readText(`/v1/export?format=toml&name=${part(key)}`), key);
+  const planned = await orProblem(plan(await readText(`/v1/export?format=toml&name=${part(key)}`), key));
+  if (planned instanceof Problem && !planned.errors.length) throw planned;
+  const definition = planned instanceof Problem ? await readRefused(key) : planned.definition;
   // Without the key `paused`, a save neither begins nor ends a pause.
   return { job: known, definition: withValueAt(definition, "paused", undefined) };
+}
+
+/** Read a stored job that the node would refuse today, in the form that a plan has. @param {string} key */
+async function readRefused(key) {
+  const { owner, jobs } = exactJson(await readText(`/v1/export?name=${part(key)}`));
+  const { pause: _pause, done: _done, declared_params = {}, ...definition } = { ...(owner && { owner }), ...jobs[0] };
+  for (const [name, declared] of Object.entries(declared_params)) {
+    const given = definition.params?.[name];
+    definition.params = {
+      ...definition.params,
+      [name]: { ...(given !== undefined && { default: given }), ...declared },
+    };
+  }
+  return definition;
 }
 
 export class Draft {
@@ -86,6 +102,7 @@ export class Draft {
     return this.problem?.errors.find((error) =>
       `${error.path}.`
         .replace(/^jobs\[0\]\./, "")
+        .replace(/^notify\.$/, "notify.to.") // the short form
         .replace("[", ".")
         .startsWith(`${path}.`),
     )?.message;

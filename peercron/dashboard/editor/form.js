@@ -18,16 +18,18 @@ import { Controls } from "./controls.js";
  *   One of several keys that exclude each other, its first value, and the keys that go with it.
  */
 
+const TIMED = ["timezone", "misfire", "calendar", "jitter"];
+const REPEATING = [...TIMED, "not_before", "not_after"];
 /** @type {Kind[]} */
 const STARTS = [
-  ["schedule", "On a schedule", "0 6 * * *", ["timezone", "dst"]],
-  ["every", "At an interval", "5m", ["anchor"]],
-  ["at", "Once", ""],
+  ["schedule", "On a schedule", "0 6 * * *", [...REPEATING, "dst"]],
+  ["every", "At an interval", "5m", [...REPEATING, "anchor"]],
+  ["at", "Once", "", TIMED],
   ["after", "After other jobs", [], ["require", "for_each"]],
   ["on", "On an event", { event: "" }],
   ["when", "On a condition", ""],
   ["webhook", "By a webhook", true, ["webhook_secret"]],
-  ["queue", "For a queue's items", ""],
+  ["queue", "For a queue's items", "", ["keep_result"]],
 ];
 /** @type {Kind[]} */
 const TASKS = [
@@ -57,7 +59,16 @@ const OVERLAPS = [
   ["replace", "Replace the run"],
   ["allow", "Run beside it"],
 ];
+/** @type {[string, string][]} */
+const WITHOUT_CHANNELS = [
+  ["", "Alert team or cluster"],
+  ["quiet", "Alert nobody"],
+];
 const ZONES = [...new Set(["UTC", readersZone(), ...Intl.supportedValuesOf("timeZone")])];
+
+/** Return whether the form stays whole without the key at this path. @param {string} path */
+export const isOptional = (path) =>
+  !["name", "env", "params", ...[...STARTS, ...TASKS].map(([key]) => key)].includes(path.split(".")[0]);
 
 /** @param {import("./draft.js").Draft} draft @param {Names} names */
 export function form(draft, names) {
@@ -98,6 +109,7 @@ export function form(draft, names) {
     group(
       "Notify",
       controls.words("Channels", "notify.to", { suggestions: names.channels }),
+      withoutChannels(controls),
       controls.text("After failures in a row", "notify.after", { number: true, placeholder: "1" }),
       controls.choice("Remind", "notify.remind", [
         ["", "Never"],
@@ -123,10 +135,12 @@ function kindChoice(controls, label, kinds, none) {
   const { draft } = controls;
   const oninput = withValue((chosen) => {
     const removed = Object.fromEntries([current, ...dependent].filter(Boolean).map((key) => [key, undefined]));
-    // A kind that the job had comes back with its values.
+    // Keys that go with both kinds stay. A kind that the job had comes back with its values.
     const [, , fresh, following = []] = kinds.find(([key]) => key === chosen) ?? [];
-    const restored = Object.fromEntries(following.map((key) => [key, draft.initial[key]]));
-    draft.set({ ...removed, ...restored, ...(chosen && { [chosen]: draft.initial[chosen] ?? fresh }) });
+    const kept = Object.fromEntries(
+      following.map((key) => [key, controls.value(key) ?? (key in removed ? undefined : draft.initial[key])]),
+    );
+    draft.set({ ...removed, ...kept, ...(chosen && { [chosen]: draft.initial[chosen] ?? fresh }) });
   });
   /** @type {[string, string][]} */
   const choices = kinds.map(([key, text]) => [key, text]);
@@ -141,20 +155,21 @@ function kindChoice(controls, label, kinds, none) {
 function trigger(controls) {
   const options = { mono: true, required: true };
   const watched = ["event", "queue", "file", "tcp"].find((key) => controls.value(`on.${key}`) !== undefined);
+  const zone = controls.choice(
+    "Time zone",
+    "timezone",
+    ZONES.map((name) => [name, name]),
+  );
   switch (kindOf(controls, STARTS)?.[0]) {
     case "schedule":
-      return [
-        controls.text("Schedule", "schedule", options),
-        controls.choice(
-          "Time zone",
-          "timezone",
-          ZONES.map((zone) => [zone, zone]),
-        ),
-      ];
+      return [controls.text("Schedule", "schedule", options), zone];
     case "every":
-      return controls.text("Interval", "every", options);
+      return [controls.text("Interval", "every", options), zone];
     case "at":
-      return controls.text("Time", "at", { ...options, width: "long", placeholder: "2027-01-31T06:00:00+01:00" });
+      return [
+        controls.text("Time", "at", { ...options, width: "long", placeholder: "2027-01-31T06:00:00+01:00" }),
+        zone,
+      ];
     case "after":
       return [
         controls.words("Jobs", "after", { width: "long", required: true }),
@@ -333,6 +348,15 @@ function failures(controls) {
         suggestions: controls.draft.rows.params.map(([name]) => name),
       }),
   ];
+}
+
+/** An empty `notify.to` is quiet, unlike a missing one. @param {Controls} controls */
+function withoutChannels(controls) {
+  const to = controls.value("notify.to");
+  if (to?.length) return null;
+  const oninput = withValue((chosen) => controls.draft.set({ "notify.to": chosen ? [] : undefined }));
+  const control = select(WITHOUT_CHANNELS, { name: "quiet", value: to ? "quiet" : "", oninput });
+  return field("Without channels", control, { width: "", key: "quiet" });
 }
 
 /** @param {Controls} controls @param {Names} names */

@@ -7,6 +7,8 @@ import { chart, mark, measured } from "../parts/charts.js";
 import { diff, facts } from "../parts/layout.js";
 import { nameLink, stateIcon, time } from "../parts/status.js";
 import { copy } from "../parts/transfer.js";
+import { valueAt } from "./definitions.js";
+import { isOptional } from "./form.js";
 import { resolveConflict } from "./saving.js";
 
 /**
@@ -74,9 +76,12 @@ function checks(draft) {
   /** @param {string} label @param {() => unknown} onclick */
   const link = (label, onclick) => [" ", h("button", { type: "button", class: "link", onclick }, label)];
   const { problem, planned, base, theirs } = draft;
-  const errors = problem?.errors.map(({ path, message }) =>
-    `${path.replace(/^jobs\[0\]\.?/, "")}: ${message}`.replace(/^: /, ""),
-  );
+  const errors = problem?.errors.map(({ path, message }) => {
+    const key = path.replace(/^jobs\[0\]\.?/, "");
+    // The form may have no field for the key.
+    const canRemove = draft.toml === null && isOptional(key) && valueAt(draft.definition, key) !== undefined;
+    return [key && `${key}: `, message, canRemove && link(`Remove ${key}`, () => draft.set({ [key]: undefined }))];
+  });
   const owner = base?.definition.owner;
   return [
     problem

@@ -28,6 +28,7 @@ const KINDS = [
   "command",
 ];
 const TEST_MS = 150000;
+const OF_CLUSTER = "the alerts of the cluster, and of jobs that have no channel of their own or of their team";
 
 /** @returns {import("../lib/live.js").View<[Api.ChannelList, Api.AlertList]>} */
 export function channelsView() {
@@ -39,20 +40,29 @@ export function channelsView() {
       const none = empty({
         icon: "mute",
         title: "Nobody gets alerts",
-        text: `${has("admin") ? "Create" : "Ask an administrator for"} a channel, and name it under Notify in a job.`,
+        text: `${has("admin") ? "Create" : "Ask an administrator for"} a channel.`,
       });
       const end = smallButton("New channel…", "admin", create, "");
+      const foot =
+        has("admin") &&
+        !cluster.length &&
+        h(
+          "span",
+          {},
+          `The cluster has no channel. To choose one for ${OF_CLUSTER}: `,
+          h("code", {}, "peercron alert route cluster NAME"),
+        );
       return settings(
         "settings",
         "channel list",
-        card({ title: "Channels", note: "for alerts", end }, channels.length ? list : none),
+        card({ title: "Channels", note: "for alerts", end, foot }, channels.length ? list : none),
       );
     },
   };
 }
 
 /**
- * @param {string[]} ofCluster the channels that get alerts about the cluster
+ * @param {string[]} ofCluster the channels of `alert route cluster`
  * @returns {import("../parts/table.js").Column<Api.ChannelView>[]}
  */
 function columns(ofCluster) {
@@ -65,7 +75,7 @@ function columns(ofCluster) {
           { class: "row" },
           stateIcon(failing_since ? "failing" : sent_at ? "ok" : "new"),
           h("b", {}, name),
-          ofCluster.includes(name) && h("span", { class: "tag", title: "Gets alerts about the cluster" }, "cluster"),
+          ofCluster.includes(name) && h("span", { class: "tag", title: `Gets ${OF_CLUSTER}` }, "cluster"),
         ),
     ],
     ["Kind", ({ kind }) => kind, "nowrap"],
