@@ -301,6 +301,7 @@ def test_the_first_example_of_the_page_runs(tmp_path):
 
 WITHOUT_ID = """
 import sys, threading
+from peercron.errors import ConfigError
 class Service:
     def __init__(self):
         self.lock = threading.Lock()
@@ -309,16 +310,57 @@ class Service:
 stores = {"default": ClusterJobStore()} if "stored" in sys.argv else {}
 scheduler = watch(BackgroundScheduler(node=NODE, jobstores=stores))
 scheduler.start()
-scheduler.add_job({"lambda": lambda: None, "method": Service().tick, "stored": tick}[sys.argv[1]], "cron", second="*")
+function = {"lambda": lambda: None, "method": Service().tick, "stored": tick}[sys.argv[1]]
+try:
+    scheduler.add_job(function, "cron", second="*")
+except ConfigError:
+    open("refused", "w").close()
+    scheduler.add_job(function, "cron", second="*", id="tick")
 time.sleep(300)
 """
 
 
 @pytest.mark.parametrize("kind", ["lambda", "method", "stored"])
-def test_a_job_without_an_id_that_each_process_adds_after_the_start_runs_once(tmp_path, kind):
+def test_a_job_without_an_id_that_each_process_adds_after_the_start_runs_once_or_is_refused(tmp_path, kind):
     with App(tmp_path, PEERCRON_PEERS=free_addresses(1)[0]) as app:
         for _ in range(2):
             app.start(sys.executable, "shop.py", kind, **write(app, WITHOUT_ID))
         until(lambda: len(started(app)) == 2, "both schedulers")
+        more_slots(app, 5)
+        assert_once(app)
+        assert any(tmp_path.rglob("refused")) == (kind != "stored")
+
+
+TELEGRAM_AFTER_THE_START = """
+from telegram.ext import Application
+from peercron.errors import ConfigError
+from peercron.contrib.apscheduler import LocalJobStore
+async def remind(context):
+    pass
+async def own(context):
+    open(f"{os.getpid()}.own", "w").close()
+async def main():
+    application = Application.builder().token("1:a").updater(None).build()
+    queue = application.job_queue
+    queue.scheduler = watch(AsyncIOScheduler(node=NODE, **queue.scheduler_configuration))
+    queue.scheduler.add_jobstore(LocalJobStore(), "local")
+    queue.scheduler.remove_listener(note)
+    queue.scheduler.add_listener(lambda event: event.jobstore == "local" or note(event), EVENT_JOB_EXECUTED)
+    await queue.start()
+    try:
+        queue.run_repeating(remind, 1)
+    except ConfigError:
+        queue.run_repeating(remind, 1, job_kwargs={"id": "remind-7", "replace_existing": True})
+        queue.run_repeating(own, 3600, first=0.1, job_kwargs={"jobstore": "local"})
+    await asyncio.sleep(300)
+asyncio.run(main())
+"""
+
+
+def test_a_telegram_bot_can_follow_both_mends_of_a_refused_job(tmp_path):
+    with App(tmp_path, PEERCRON_PEERS=free_addresses(1)[0]) as app:
+        for _ in range(2):
+            app.start(sys.executable, "shop.py", **write(app, TELEGRAM_AFTER_THE_START))
+        until(lambda: len(list(tmp_path.rglob("*.own"))) == 2, "the local job in both processes")
         more_slots(app, 5)
         assert_once(app)

@@ -56,13 +56,9 @@ class Addition:
 
 
 def generated_name(job: Any, addition: Addition) -> str:
-    """Return a name for a job without an id, from its function, arguments and trigger.
-
-    Before the start, all processes add the same jobs in the same order. Later, each may add those of another user.
-    """
-    call = Call(job, by_content=not addition.is_before_start)
+    """Return a name for a job without an id, from its function, arguments and trigger."""
     schedule = schedule_text(job.trigger, exact=not addition.runs_now)
-    return f"{slug(job.name)}-{digest(job.name, call.digest, schedule)[:12]}"
+    return f"{slug(job.name)}-{digest(job.name, Call(job).digest, schedule)[:12]}"
 
 
 class WrappedStore(BaseJobStore):
@@ -302,7 +298,7 @@ class DeclaredJobs(ClaimingStore):
             return True  # it will not run, and each start would raise an alert
         if addition.has_id or addition.is_before_start:
             return False
-        return addition.runs_now or (isinstance(job.trigger, DateTrigger) and not Call(job, by_content=True).is_exact)
+        return addition.runs_now or not Call(job).is_plain
 
     def _free_name(self, job: Any, addition: Addition) -> str:
         first = name_of_id(self._alias, generated_name(job, addition))

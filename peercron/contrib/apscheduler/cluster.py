@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from peercron.client import own_cluster
@@ -29,19 +29,20 @@ Body = dict[str, Any]
 class Cluster:
     """All methods but `declaration` block, and raise the errors of the client. Any thread may call them.
 
-    `notify`: the channels that get the alerts of the declared jobs. `starts_node`: this process is not attached, so a
-    request starts a node if the application is down, as `enqueue` does. `borrowed`: the only node that may be asked.
+    `notify`: the channels of the declared jobs; empty makes them quiet, and None leaves them. `starts_node`: this
+    process is not attached, so a request starts a node if the application is down, as `enqueue` does. `borrowed`: the
+    only node that may be asked.
     """
 
     def __init__(
         self,
         namespace: str | None,
-        notify: Sequence[str] = (),
+        notify: tuple[str, ...] | None = None,
         *,
         starts_node: bool = False,
         borrowed: BorrowedNode | None = None,
     ) -> None:
-        self.namespace, self._notify, self._starts_node = namespace, list(notify), starts_node
+        self.namespace, self._notify, self._starts_node = namespace, notify, starts_node
         #: The field that names the namespace in a request. Empty: the cluster chooses that of the caller.
         self.in_namespace: dict[str, Any] = {} if namespace is None else {"namespace": namespace}
         self.borrowed = borrowed
@@ -76,7 +77,8 @@ class Cluster:
             "description": printable(job.name),
             "max_instances": min(job.max_instances, LIVE_RUNS_PER_JOB_MAX),
             "next_ms": to_ms(job.next_run_time) if job.next_run_time else None,
-            "notify": self._notify,
+            "notify": list(self._notify or ()),
+            **({"quiet": True} if self._notify == () else {}),  # a node of 0.7.0 refuses this field
             "replaces_owner": OLD_OWNER,
         }
 

@@ -15,7 +15,6 @@ from typing import Any, Final
 from unicodedata import is_normalized
 from uuid import UUID
 
-from apscheduler.schedulers.base import BaseScheduler
 from apscheduler.triggers.combining import BaseCombiningTrigger
 from apscheduler.triggers.date import DateTrigger
 
@@ -24,10 +23,6 @@ from peercron.core.names import is_valid_job_name
 
 #: Types whose `repr` has the whole value, and is the same in all processes.
 _PLAIN: Final = (str, bytes, int, float, type(None), date, time, timedelta, Decimal, UUID, PurePath, Enum)
-#: Attributes of these types tell two objects apart. Floats and instants do not, because they often come from the clock.
-_SIMPLE: Final = (str, int, type(None), UUID, Enum)
-#: CPython sets this flag on classes that are written in C. Their objects keep values outside their attributes.
-_IMMUTABLE_TYPE: Final = 1 << 8
 #: Deeper values count as objects. This also ends the walk through a list that contains itself.
 _DEPTH_MAX: Final = 8
 _SLUG_LENGTH_MAX: Final = 80
@@ -88,34 +83,13 @@ def schedule_text(trigger: Any, *, exact: bool) -> str:
     return printable(" ".join(parts))
 
 
-def _attributes(value: object) -> dict[str, object]:
-    """Return the attributes. Unlike `isinstance`, this evaluates no lazy object."""
-    if issubclass(type(value), (*_PLAIN, type, BaseScheduler)):  # a scheduler has the id of its process
-        return {}
-    state = object.__getstate__(value)  # a dict, or one for `__dict__` and one for `__slots__`; each may be None
-    parts: Any = state if isinstance(state, tuple) else (state,)
-    return {str(name): each for part in parts for name, each in (part or {}).items()}
-
-
-def _simple_attributes(value: object) -> list[tuple[str, str]]:
-    return sorted((name, repr(each)) for name, each in _attributes(value).items() if issubclass(type(each), _SIMPLE))
-
-
 class Call:
-    """The function and the arguments of a job, as far as two processes can compare them.
+    """The function and the arguments of a job, as far as two processes can compare them."""
 
-    An object counts by its class. With `by_content`, it also counts by its simple attributes, and by those of the
-    objects in its attributes.
-    """
-
-    def __init__(self, job: Any, *, by_content: bool = False) -> None:
-        self._by_content = by_content
-        #: With `by_content`: whether the digest covers the whole call. Otherwise equal digests may mean different work.
-        self.is_exact = True
-        function, args = job.func, list(job.args)
-        if by_content and inspect.ismethod(function) and not inspect.isclass(owner := function.__self__):
-            function, args = function.__func__, [owner, *args]  # a store gives the job back in this form
-        self.digest = digest(self._shape([function, args, dict(job.kwargs)], 0))
+    def __init__(self, job: Any) -> None:
+        #: False: the call has a lambda, a bound method or an object. Equal digests may then mean different work.
+        self.is_plain = True
+        self.digest = digest(self._shape([job.func, list(job.args), dict(job.kwargs)], 0))
 
     def _shape(self, value: Any, depth: int) -> object:
         if isinstance(value, _PLAIN):
@@ -130,14 +104,8 @@ class Call:
                 return self._shape([value.func, value.args, value.keywords], depth + 1)
         if inspect.isclass(value) or inspect.isroutine(value):
             return self._shape_of_function(value, depth)
-        return self._shape_of_object(value) if self._by_content else function_text(type(value))
-
-    def _shape_of_object(self, value: object) -> object:
-        attributes = _attributes(value)
-        is_of_c = any(each.__flags__ & _IMMUTABLE_TYPE for each in type(value).__mro__[:-1])
-        self.is_exact &= not is_of_c and all(issubclass(type(each), _SIMPLE) for each in attributes.values())
-        inner = sorted((name, _simple_attributes(each)) for name, each in attributes.items())
-        return [function_text(type(value)), _simple_attributes(value), inner]
+        self.is_plain = False
+        return function_text(type(value))
 
     def _shape_of_function(self, function: Any, depth: int) -> object:
         text, owner = function_text(function), getattr(function, "__self__", None)
@@ -145,6 +113,7 @@ class Call:
             return [text, self._shape(owner, depth + 1)]
         if "<" not in text:
             return text
+        self.is_plain = False
         # These tell apart the lambdas of one function, and those that a loop makes.
         captured = list(getattr(function, "__defaults__", None) or ())
         for cell in getattr(function, "__closure__", None) or ():
@@ -152,6 +121,4 @@ class Call:
                 captured.append(cell.cell_contents)
         code = getattr(function, "__code__", None)
         values = [*code.co_names, *code.co_consts, *captured] if code is not None else captured
-        if self._by_content and depth < _DEPTH_MAX:
-            return [text, self._shape(values, depth + 1)]
         return [text, [each for each in values if isinstance(each, str | int)]]

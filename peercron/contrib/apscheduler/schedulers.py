@@ -75,7 +75,8 @@ class Clustered(base.BaseScheduler):
             cluster at PEERCRON_ADDR. Default: those of the `Node` that the program has created before `start`, if any.
         namespace: the namespace of the jobs. Programs with different jobs need different namespaces.
             Default: that of an access token for one namespace, or else "default".
-        notify: the channels that get the alerts of the jobs.
+        notify: the channels that get the alerts of the jobs; none for an empty list. Default: those that a job has, or
+            else those of its team or of the cluster.
     """
 
     def __init__(
@@ -84,12 +85,13 @@ class Clustered(base.BaseScheduler):
         *,
         node: Mapping[str, Any] | Literal[False] | None = None,
         namespace: str | None = None,
-        notify: str | Sequence[str] = (),
+        notify: str | Sequence[str] | None = None,
         **options: Any,
     ) -> None:
         self._node_arguments, self._namespace = node, namespace
-        self._notify = (notify,) if isinstance(notify, str) else tuple(notify)
-        for name in self._notify if namespace is None else (namespace, *self._notify):
+        channels = (notify,) if isinstance(notify, str) else tuple(notify or ())
+        self._notify = None if notify is None else channels
+        for name in channels if namespace is None else (namespace, *channels):
             if not is_valid_name(name):
                 form = "ASCII letters, digits, '.', '_' and '-'"
                 raise ValueError(f"namespace and notify must be names of {form}: {name!r}")
@@ -311,7 +313,7 @@ class Clustered(base.BaseScheduler):
             while name in self._derived:
                 name += "_"
             return name
-        if isinstance(job.trigger, DateTrigger) or not Call(job, by_content=True).is_exact:
+        if isinstance(job.trigger, DateTrigger):
             return ""
         for number in count():
             job_id = digest(name, number) + digest(number, name)  # programs may store it, so it looks like a random one
@@ -329,10 +331,12 @@ class Clustered(base.BaseScheduler):
     def _real_add_job(self, job: Any, jobstore_alias: str, replace_existing: bool) -> None:
         runs_now = self._unnamed.pop(job.id, None)
         store = self._jobstores.get(jobstore_alias)
+        has_id, is_before_start = runs_now is None, self.state == base.STATE_STOPPED
+        if not (has_id or is_before_start or isinstance(store, LocalJobStore) or isinstance(job.trigger, DateTrigger)):
+            _require_plain_call(job)
         if not isinstance(store, WrappedStore):
             super()._real_add_job(job, jobstore_alias, replace_existing)
             return
-        has_id, is_before_start = runs_now is None, self.state == base.STATE_STOPPED
         addition = partial(Addition, is_before_start, has_time=hasattr(job, "next_run_time"), runs_now=bool(runs_now))
         if not isinstance(store.inner, MemoryJobStore) and not has_id:
             has_id = True
@@ -356,6 +360,14 @@ class Clustered(base.BaseScheduler):
             if event.code == EVENT_SCHEDULER_SHUTDOWN:
                 claimer.close()
         super()._dispatch_event(event)
+
+
+def _require_plain_call(job: Any) -> None:
+    """Raise ConfigError unless two processes can tell whether they have added the same job."""
+    if not Call(job).is_plain:
+        why = f"recurring job {job.name} has no id, and processes cannot compare its lambda, method or object"
+        advice = "give it an id, or put it into a LocalJobStore if it is this process's own"
+        raise ConfigError([Problem("add_job after start()", f"{why}; {advice}")])
 
 
 def _serve(claimer: Claimer, node: NodeInThread | None) -> None:

@@ -95,6 +95,8 @@ class DeclareBody(JsonObject):
     version: only a scheduler with this version of the job can claim its slots
     store: the job store, if the cluster keeps the job for the application
     data: the stored job, as text that only the application reads
+    notify: the channels of the job; empty: it keeps those that it has
+    quiet: with an empty `notify`, alert no channel
     next_ms: the instant that is due next; null pauses the job
     timing: `keep` leaves the next instant of an existing job, `move` sets it, and `start` sets it unless another
         process has done so within a minute
@@ -118,6 +120,7 @@ class DeclareBody(JsonObject):
         ]
         | None
     ) = None
+    quiet: bool = False
     scheduler: Count = 0
     next_ms: Millis | None = None
     timing: Timing = Timing.KEEP

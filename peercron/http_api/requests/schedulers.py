@@ -7,6 +7,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.application_jobs import ClaimRun, DeclareJob, FinishClaimedRun, OpenScheduler, WithdrawJob
 from peercron.core.commands.leases import CloseClient
+from peercron.core.commands.older_levels import definition_for_level
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX, REASON_LENGTH_MAX
 from peercron.core.model.application_jobs import ENDED, OWNER, ClaimOutcome
 from peercron.core.model.jobs import Definition
@@ -42,8 +43,9 @@ async def list_changes(request: Request, query: api.ChangesQuery) -> api.Changes
 async def declare_job(request: Request, body: api.DeclareBody) -> api.Declared:
     namespace, _, name = full_key(body.job, request.namespace).partition("/")
     task = ApplicationTask(body.function, body.schedule, body.version, body.max_instances, body.store, body.data)
-    notify = Notify(tuple(body.notify or ()))
+    notify = Notify(tuple(body.notify or ()), is_quiet=body.quiet and not body.notify)
     definition = Definition(name, ManualTrigger(), task, namespace, OWNER, description=body.description, notify=notify)
+    definition = definition_for_level(definition, request.node.state.level)
     await request.commit(
         DeclareJob(
             definition, body.scheduler, body.next_ms, body.timing, body.resume, body.if_exists, body.replaces_owner

@@ -27,9 +27,11 @@ from peercron.contrib.apscheduler import BackgroundScheduler, ClusterJobStore, L
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.policies import Notify
 from peercron.core.model.triggers import EveryTrigger
 from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.runs.lookups import last_ended_run
+from peercron.errors import ConfigError
 from tests.core import builders
 
 CALLS = []
@@ -333,61 +335,76 @@ def test_jobs_of_two_users_never_merge(world):
     assert sorted(CALLS) == [("ann",)] * 3 + [("at once",)] * 2 + [("bob",)] * 3
 
 
-class Chat:
-    """Has its id in a slot, and an attribute that no two processes can compare."""
-
-    __slots__ = ("_id", "connection")
-
-    def __init__(self, name):
-        self._id, self.connection = name, object()
-
-    def remind(self):
-        CALLS.append((self._id,))
-
-
-class Message:
-    def __init__(self, name):
-        self.chat = Chat(name)
-
-    def remind(self):
-        self.chat.remind()
-
-
-def closure_of(user, scheduler):
-    return lambda: scheduler.running and user.remind()
-
-
-@pytest.mark.parametrize("kind", [User, Chat, Message])
-@pytest.mark.parametrize("function_of", [lambda user, _: user.remind, closure_of])
-def test_a_recurring_job_after_the_start_runs_once_for_each_user(world, kind, function_of):
-    for number, names in enumerate((["all", "ann"], ["bob", "all"])):
-        process = world.process().begin()
-        process._pid = number
-        for name in names:
-            process.add_job(function_of(kind(name), process), "cron", second="*/2")
+@pytest.mark.parametrize("call", [(User("ann").remind,), (lambda: work("ann"),), (User.remind, User("ann"))])
+def test_a_recurring_job_after_the_start_needs_an_id_if_its_call_is_not_plain(world, store, call):
+    process = world.process(jobstores={"default": store()}).begin()
+    with pytest.raises(ConfigError, match=r"give it an id.*LocalJobStore"):
+        process.add_job(call[0], "cron", second="*/2", args=call[1:])
     world.run(3)
-    assert sorted(CALLS) == [("all",), ("ann",), ("bob",)]
+    assert (process.get_jobs(), CALLS) == ([], [])
 
 
-def test_date_jobs_after_the_start_merge_only_if_they_are_certainly_equal(world):
+def test_the_mends_of_a_refused_job_run_it_once_or_in_each_process(world, store):
+    for _ in range(2):
+        process = world.process(jobstores={"default": store(), "local": LocalJobStore()}).begin()
+        process.add_job(User("once").remind, "cron", second="*/2", id="remind", replace_existing=True)
+        process.add_job(User("each").remind, "cron", second="*/2", jobstore="local")
+    world.run(3)
+    assert sorted(CALLS) == [("each",), ("each",), ("once",)]
+
+
+def test_a_job_that_runs_only_once_is_one_job_for_each_add_job_if_its_call_is_not_plain(world, store):
     at = world.now().replace(microsecond=0) + timedelta(seconds=2)
-    for name in ("ann", "bob"):
-        process = world.process().begin()
-        process.add_job(lambda: work("lambda"), "date", run_date=at)
-        process.add_job(User("all").remind, "date", run_date=at)
-        process.add_job(lambda user: user.name.remind(), "date", run_date=at, args=[User(User(name))])
+    for _ in range(2):
+        process = world.process(jobstores={"default": store()}).begin()
+        process.add_job(User("date").remind, "date", run_date=at)
+        process.add_job(User("now").remind)
     world.run(3)
-    assert sorted(CALLS) == [("all",), ("ann",), ("bob",), ("lambda",)]
+    assert sorted(CALLS) == [("date",)] * 2 + [("now",)] * 2
 
 
 def test_a_job_after_the_start_runs_as_often_as_one_process_has_added_it(world, store):
-    for _ in range(2):
+    plain = [{"a": (1, 2.5), "b": {b"x"}}, date(2027, 1, 1), Decimal("1.10"), Path("a"), UUID(int=1), world.now()]
+    for own in ("ann", "bob"):
         process = world.process(jobstores={"default": store()}).begin()
-        for name in ("twice", "twice", "once"):
-            process.add_job(User(name).remind, "cron", second="*/2")
+        for name in ("twice", own, "twice", "once"):
+            process.add_job(work, "cron", second="*/2", args=[name, *plain])
         process.send()
     world.run(3)
-    assert sorted(CALLS) == [("once",), ("twice",), ("twice",)]
+    assert sorted(call[0] for call in CALLS) == ["ann", "bob", "once", "twice", "twice"]
+
+
+@pytest.mark.parametrize(
+    ("notifies", "expected"),
+    [
+        ([None], Notify()),
+        ([[]], Notify(is_quiet=True)),
+        ([[], None], Notify(is_quiet=True)),
+        ([[], "ops"], Notify(("ops",))),
+        (["ops", []], Notify(is_quiet=True)),
+        (["ops", None], Notify(("ops",))),
+    ],
+)
+def test_a_job_has_the_notify_of_the_last_scheduler_that_was_given_one(world, store, notifies, expected):
+    for notify in notifies:
+        process = world.process(jobstores={"default": store()}, **({} if notify is None else {"notify": notify}))
+        process.add_job(work, "cron", second="*/2", id="job", replace_existing=True)
+        process.begin()
+    assert [job.definition.notify for job in world.state.jobs.values()] == [expected]
+
+
+def test_a_scheduler_without_notify_declares_what_release_0_7_0_does(world):
+    process = world.process().begin()
+    body = process._claimer.cluster.declaration(process.add_job(work), schedule="", version="")
+    assert (body["notify"], "quiet" in body) == ([], False)
+
+
+def test_a_quiet_job_is_declared_without_that_field_below_level_8(world):
+    world.state.level = 7
+    process = world.process(notify=[])
+    process.add_job(work, "cron", second="*/2", id="job")
+    process.begin()
+    assert [job.definition.notify for job in world.state.jobs.values()] == [Notify()]
 
 
 def test_a_stored_job_that_was_modified_is_not_replaced_by_a_new_one(world):
@@ -474,7 +491,7 @@ BERLIN = ZoneInfo("Europe/Berlin")
 def test_a_stored_job_comes_back_as_it_was(world, trigger):
     values = [(1, {2}), {3: b"\xff", "$": float("inf")}, Decimal("0.1"), UUID(int=7), Path("a"), User("ann"), work]
     values += [datetime(2030, 10, 27, 2, 30, tzinfo=BERLIN, fold=1), timedelta(days=-1, microseconds=3), "\ud800"]
-    job = world.process().begin().add_job(work, trigger, args=values)
+    job = world.process().begin().add_job(work, trigger, args=values, id="job")
     restored = job_json.from_json(job_json.to_json(job))
     assert repr(restored.args) == repr(tuple(values))
     assert repr(restored.trigger) == repr(trigger)

@@ -109,7 +109,8 @@ def _merged(present: Job | None, declared: Definition) -> Definition:
     if present is None:
         return declared
     old = present.definition
-    notify = replace(old.notify, to=declared.notify.to or old.notify.to)
+    said = declared.notify if declared.notify.to or declared.notify.is_quiet else old.notify
+    notify = replace(old.notify, to=said.to, is_quiet=said.is_quiet)
     if not is_application_job(present):
         return replace(declared, notify=notify, tags=old.tags)
     return replace(old, task=declared.task, description=declared.description, notify=notify)
