@@ -18,6 +18,7 @@ from peercron.client.launcher.node_socket import LINE_BYTES_MAX
 from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.own_cluster import STARTED
 from peercron.embedded.node_log import NodeLog
+from peercron.errors import ConfigError, Problem
 from peercron.execution.attached import messages
 from peercron.execution.attached.messages import Message
 from peercron.system.background_tasks import start_task
@@ -34,6 +35,8 @@ ADDRESS_S: Final = 10.0
 NODE_END_S: Final = 30.0
 #: A node with so many unread bytes is disconnected.
 UNSENT_BYTES_MAX: Final = 8 * LINE_BYTES_MAX
+#: The exit status of a node that has refused its settings.
+USAGE: Final = 2
 
 log = logging.getLogger(__name__)
 
@@ -70,6 +73,8 @@ class Attachment:
         self._writer: asyncio.StreamWriter | None = None
         #: Set when the node has answered, or has failed.
         self._answered = asyncio.Event()
+        #: Why a node has refused the settings of this process, before any node has answered.
+        self._refusal = ""
         self._is_leaving = False
         #: How long this process starts no node after the current connection has ended, and when that time is over.
         self._yield_s = self._yields_until_s = 0.0
@@ -77,7 +82,7 @@ class Attachment:
         self._may_replace = True
 
     async def start(self) -> None:
-        """Attach, and wait for the node's address. Raises OSError if the data directory cannot be used."""
+        """Attach, and wait for the node's address. Raises ConfigError, or OSError for an unusable data directory."""
         self._starter.prepare_folder()
         connection = self._connect()
         self._application.is_attached = True
@@ -86,6 +91,8 @@ class Attachment:
         with suppress(TimeoutError):
             async with asyncio.timeout(ADDRESS_S):
                 await self._answered.wait()
+        if self._refusal:
+            raise ConfigError([Problem("", self._refusal)])
 
     async def close(self) -> None:
         """Leave. If the node ends with this process, wait for its end."""
@@ -126,6 +133,11 @@ class Attachment:
             await asyncio.sleep(POLL_S)
             if connection is not None:
                 await self._wait_for_own_node()
+            if not self._answered.is_set() and (refusal := self._starter.take_refusal()):
+                self._refusal = refusal
+                self._answered.set()
+                await asyncio.sleep(RETRY_S)  # `start` ends this task, unless it has stopped waiting
+                log.error("the node has refused its settings: %s", refusal)
             self._check_own_node()
             try:
                 connection = self._connect()
@@ -147,7 +159,8 @@ class Attachment:
             log.warning("the node in %s ended with status %d; it starts again", self._application.folder, status)
             if status > 0:  # it was not killed
                 self._may_replace, self._application.has_failed = False, True
-                self._answered.set()
+                if status != USAGE:  # another process may have overwritten the reason, but its node gives it again
+                    self._answered.set()
 
     async def _serve(self, connection: socket.socket) -> None:
         """Handle the messages of one connection until it is closed."""

@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 #: Timeout for a forked worker of Gunicorn to become ready, and the pause between two checks.
 WORKER_S, POLL_S = 60.0, 0.05
+#: Gunicorn stops if a worker ends with this status.
+BOOT_ERROR: Final = 3
 #: How long the thread may take to end after the node has ended.
 END_S: Final = 5.0
 #: A forked process checks this often, and with this pause, whether it has become a daemon.
@@ -142,6 +144,8 @@ class NodeInThread:
 def _log_error(started: Future[None]) -> None:
     if error := started.exception():
         log.error("this worker has no node: %s", error, exc_info=error)
+        if isinstance(error, ConfigError):  # no caller can get it, and the server would go on without jobs
+            os._exit(BOOT_ERROR)
 
 
 def _check_threads() -> None:

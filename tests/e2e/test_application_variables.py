@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -74,3 +75,31 @@ def test_commands_and_scripts_find_a_node_that_has_its_name_and_ports_from_varia
     script = {"cwd": tmp_path, "PYTHONPATH": os.pathsep.join([str(ROOT), str(shop)])}
     assert app.start(sys.executable, "-c", WAITING_CALL, **script).wait(PATIENCE_S) == 0
     assert run(app, shop, CANCEL) == 0
+
+
+@pytest.mark.parametrize("name", ["PEERCRON_HTTP", "PEERCRON_SELF", "PEERCRON_STOP_WAIT"])
+def test_each_process_with_an_invalid_setting_stops_at_its_start(app, tmp_path, name) -> None:
+    shop = release(tmp_path / "shop")
+    app.environ["PEERCRON_DATA_DIR"] = str(app.folder)
+    processes = [app.start(sys.executable, "shop.py", "", cwd=shop, **{name: "127.0.0.1:x"}) for _ in range(4)]
+    assert [process.wait(PATIENCE_S) for process in processes] == [1] * 4
+    assert (app.log.count(f"{name}: "), "TimeoutError" in app.log) == (4, False)  # their tracebacks may be mixed
+    before = app.log
+    assert run(app, shop, "") == 0
+    assert name not in app.log.removeprefix(before)
+
+
+def test_a_preloading_server_with_an_invalid_setting_stops(app, tmp_path) -> None:
+    (tmp_path / "site_.py").write_text("import peercron; peercron.start_in_thread(); application = print")
+    server = (sys.executable, "-m", "gunicorn", "--preload", "-w", "2", "-b", f"unix:{tmp_path}/web", "site_")
+    process = app.start(*server, cwd=tmp_path, PEERCRON_DATA_DIR=str(app.folder), PEERCRON_STOP_WAIT="soon")
+    assert process.wait(PATIENCE_S) != 0
+    assert "this worker has no node: PEERCRON_STOP_WAIT" in app.log
+
+
+def test_an_application_on_the_image_stops_until_it_drops_the_open_address(app, tmp_path) -> None:
+    shop, lines = release(tmp_path / "shop"), (ROOT / "deploy/container/Containerfile").read_text()
+    image = dict(re.findall(r"(PEERCRON_\w+)=(\S+)", lines.replace("=/data", f"={app.folder}")))
+    assert run(app, shop, "", **image) == 1
+    assert "ConfigError: PEERCRON_HTTP: would open 0.0.0.0:8400" in app.log
+    assert run(app, shop, WAITING_CALL, **image | {"PEERCRON_HTTP": ""}) == 0

@@ -116,7 +116,7 @@ def test_a_command_enqueues_while_the_application_is_down_and_runs_nothing(app) 
     assert "ERROR" not in app.log
 
 
-def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> None:
+def test_new_options_replace_the_node_once_and_wrong_ones_are_refused(app) -> None:
     oldest = app.attached()
     app.wait_for_slots(0)
     (first,) = app.nodes()
@@ -127,8 +127,9 @@ def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> Non
     assert app.nodes() == [second] != [first]
     assert app.log.count("node_replaced") == 1
     stop(oldest)  # it might start the next node first, which the second process would rightly replace
-    wrong = app.attached(APP_OPTIONS="--log-levle info")
-    until(lambda: "No such option" in app.log, "the reason")
+    wrong = app.start(APP_OPTIONS="--log-levle info")
+    assert wrong.wait(PATIENCE_S) == 1
+    assert "ConfigError: options: No such option" in app.log
     until(lambda: app.log.count("INFO 127.0.0.1 node_started") == 2, "a node with the newest valid options")
     app.wait_for_slots()
     assert app.log.count(f"node_replaced pid={wrong.pid} ") == 1

@@ -26,7 +26,7 @@ SYSTEMD_VARIABLES: Final = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG
 #: Initial and maximum time between two starts of a node that fails. The time doubles with each start.
 RESTART_S, RESTART_S_MAX = 1.0, 30.0
 #: The lock file has the time and the pause in its first bytes, and the settings of that start after them. Earlier
-#: releases read only the first part.
+#: releases read only the first part. A node that refuses its settings writes the reason behind this record.
 TIMES_BYTES, RECORD_BYTES_MAX = 100, 1_024
 #: So much of the end of a failed node's standard error is logged.
 STDERR_BYTES_MAX: Final = 8_192
@@ -65,6 +65,7 @@ class NodeStarter:
 
     def __init__(self, folder: Path, spec: NodeSpec) -> None:
         self._folder, self._spec = folder, spec
+        self._settings = f"{spec['identity']['version']} {spec['identity']['digest']}\n".encode()
         self._child: subprocess.Popen[bytes] | None = None
 
     def prepare_folder(self) -> None:
@@ -111,6 +112,16 @@ class NodeStarter:
         self._child = None
         return status
 
+    def take_refusal(self) -> str:
+        """Return why the last node has refused the settings of this process, or "". The next start does not log it."""
+        record = b""
+        with suppress(OSError):
+            if (found := (self._folder / START_LOCK).read_bytes()).startswith(self._settings, TIMES_BYTES):
+                record = found[RECORD_BYTES_MAX:]
+            if record:
+                os.truncate(self._folder / STDERR, 0)
+        return record.decode(errors="replace")
+
     def _log_last_words(self) -> None:
         """Log what the last node wrote when it failed. No process was connected to it any more by then."""
         with suppress(FileNotFoundError), open(self._folder / STDERR, "r+b") as file:
@@ -126,7 +137,7 @@ class NodeStarter:
         because it may bring the remedy. So may a process with other settings, which waits only half of the pause.
         """
         now_s, identity = SystemClock().monotonic(), self._spec["identity"]
-        record, settings = os.pread(lock, RECORD_BYTES_MAX, 0), f"{identity['version']} {identity['digest']}\n".encode()
+        record, settings = os.pread(lock, RECORD_BYTES_MAX, 0), self._settings
         try:
             last_s, pause_s = map(float, record[:TIMES_BYTES].split())
         except ValueError:
@@ -137,6 +148,7 @@ class NodeStarter:
             return False
         times = f"{now_s:20.6f} {min(2 * pause_s, RESTART_S_MAX) or RESTART_S:5.1f}\n".encode()
         with suppress(OSError):  # if the disk is full, the node says so
+            os.ftruncate(lock, RECORD_BYTES_MAX)
             os.pwrite(lock, times.ljust(TIMES_BYTES) + settings, 0)
         return True
 

@@ -5,19 +5,29 @@ from __future__ import annotations
 import errno
 import json
 import socket
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, reserve_port
-from peercron.embedded.peers import HTTP_OFFSET
+from peercron.embedded.peers import HTTP_OFFSET, option_values
 from peercron.errors import ConfigError, Problem
-from peercron.system.config.fields import FIELDS, Kind
+from peercron.system.config.fields import FIELDS, Kind, Value
 from peercron.system.config.settings import Settings
 from peercron.system.host.file_status import exists
-from peercron.system.net.address import beside, is_local, is_loopback, join_address, own_address, split_address
+from peercron.system.net.address import (
+    PEER_PORT,
+    beside,
+    is_local,
+    is_loopback,
+    join_address,
+    own_address,
+    split_address,
+    with_port,
+)
 
 #: Without `peers`, the node tries this many ports. They stay below the first HTTP port.
 PORTS_MAX: Final = HTTP_OFFSET
@@ -144,6 +154,20 @@ def own_flags(words: Sequence[str]) -> dict[str, object]:
         field = next(each for each in FIELDS if each.flag == flag)
         flags[field.key] = field.kind is Kind.SWITCH or ((next(rest),) if field.kind is Kind.LIST else next(rest))
     return flags
+
+
+def refuse_open_ports(spec: NodeSpec, written: Mapping[str, Value]) -> None:
+    """Raise ConfigError if a setting that may be meant for a daemon, as in peercron's image, leads off loopback."""
+    for key, port in (("http", PEER_PORT + HTTP_OFFSET), ("self", PEER_PORT)):
+        given = written.get(key)
+        if given is None or f"--{key}" in option_values(spec["options"]):
+            continue
+        with suppress(ValueError):  # reading the settings reports it
+            address = with_port(given.value, port)
+            is_chosen = address in spec["peers"] if key == "self" else given.origin.startswith("file")
+            if given.value and not is_chosen and not is_loopback(split_address(address)[0]):
+                advice = f"set it to the empty text, or give --{key} in options if the application needs that"
+                raise ConfigError([Problem(given.label, f"would open {address} to other hosts; {advice}")])
 
 
 def check_founder(spec: NodeSpec, settings: Settings) -> None:

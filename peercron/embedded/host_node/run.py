@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from peercron.client.launcher import node_for_calls
+from peercron.client.launcher.node_process import RECORD_BYTES_MAX
 from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, read_record, write_record
 from peercron.daemon.long_turns import run_watched
@@ -58,7 +59,11 @@ def run(folder: Path, lock: int, listener: int, spec: NodeSpec, read_options: Re
         code = run_watched(_run(folder, socket.socket(fileno=listener), spec, read_options))
     except (ConfigError, OSError) as error:
         sys.stderr.write(f"peercron: {error}\n")
-        return USAGE if isinstance(error, ConfigError) else FAILED
+        if not isinstance(error, ConfigError):
+            return FAILED
+        with suppress(OSError):  # each process that is starting raises this error
+            os.pwrite(lock, str(error).encode(errors="replace"), RECORD_BYTES_MAX)
+        return USAGE
     if not code:
         os.ftruncate(lock, 0)  # the next node may start without a pause
     return code
@@ -89,7 +94,9 @@ class HostNode:
         self._connections = Connections(spec, received, self._attached)
         follow_environment(self._attached)
         self._ports = placement.Ports()
-        self._written = settings_of(spec["options"], is_worker=False).keys()
+        written = settings_of(spec["options"], is_worker=False)
+        placement.refuse_open_ports(spec, written)
+        self._written = written.keys()
         self._others = OtherMembers(lambda line: log.warning("other_member", extra={"line": line}))
         #: The addresses of `peers` that belong to this host, and the node's own directory.
         self._listed: list[str] = []
@@ -130,6 +137,9 @@ class HostNode:
         settings = self._choose_settings()
         forward_log(self._connections.log, settings.name, settings.log_format, settings.log_level)
         forward_job_lines(self._connections, settings)
+        if settings.seed is not None:  # the start of a process ends with the first announcement
+            seeds = await asyncio.to_thread(import_module, "peercron.daemon.seed")
+            await asyncio.to_thread(seeds.check_seed, settings.seed, settings.data_dir)
         self._publish(self._record, serves=False)
         # The imports take most of the start. Meanwhile the loop greets the processes.
         await asyncio.to_thread(_import_node, settings)
@@ -267,11 +277,8 @@ class HostNode:
 
 
 def _import_node(settings: Settings) -> None:
-    """Import the modules of a node. Raises ConfigError if the file of --seed is invalid."""
     import_node(with_http=not settings.is_lone)
     import_module("peercron.embedded.host_node.request_connections")
-    if settings.seed is not None:
-        import_module("peercron.daemon.seed").check_seed(settings.seed, settings.data_dir)
 
 
 def _urls(scheme: str, peers: Sequence[str]) -> tuple[str, ...]:

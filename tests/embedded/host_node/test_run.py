@@ -56,3 +56,13 @@ async def test_variables_and_the_file_override_the_defaults_of_an_application(tm
     own = await settings_of(tmp_path)
     assert (own.log_level, own.stop_wait_ms, own.remove_dead_after_ms) == ("info", 9_000, 3_600_000)
     assert (own.rejoin, own.name, own.origins["self"]) == (False, "web", "environment PEERCRON_SELF")
+
+
+@pytest.mark.parametrize("protection", [{}, {"SECRET": "s" * 64}, {"INSECURE": "1"}])
+@pytest.mark.parametrize(("key", "address"), [("http", "0.0.0.0:8400"), ("http", "[::]"), ("self", "192.0.2.1:7400")])
+async def test_a_variable_of_a_daemon_opens_no_port(tmp_path, monkeypatch, protection, key, address):
+    for name, value in (protection | {key.upper(): address}).items():
+        monkeypatch.setenv(f"PEERCRON_{name}", value)
+    with pytest.raises(ConfigError, match=f"PEERCRON_{key.upper()}: would open.*give --{key} in options"):
+        await settings_of(tmp_path)
+    assert (await settings_of(tmp_path, f"--{key}", FIRST)).self_address == FIRST
