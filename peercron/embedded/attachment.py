@@ -159,7 +159,7 @@ class Attachment:
             log.warning("the node in %s ended with status %d; it starts again", self._application.folder, status)
             if status > 0:  # it was not killed
                 self._may_replace, self._application.has_failed = False, True
-                if status != USAGE:  # another process may have overwritten the reason, but its node gives it again
+                if status != USAGE:  # otherwise the next turn finds the reason
                     self._answered.set()
 
     async def _serve(self, connection: socket.socket) -> None:

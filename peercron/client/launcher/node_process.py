@@ -65,7 +65,6 @@ class NodeStarter:
 
     def __init__(self, folder: Path, spec: NodeSpec) -> None:
         self._folder, self._spec = folder, spec
-        self._settings = f"{spec['identity']['version']} {spec['identity']['digest']}\n".encode()
         self._child: subprocess.Popen[bytes] | None = None
 
     def prepare_folder(self) -> None:
@@ -113,14 +112,14 @@ class NodeStarter:
         return status
 
     def take_refusal(self) -> str:
-        """Return why the last node has refused the settings of this process, or "". The next start does not log it."""
-        record = b""
-        with suppress(OSError):
-            if (found := (self._folder / START_LOCK).read_bytes()).startswith(self._settings, TIMES_BYTES):
-                record = found[RECORD_BYTES_MAX:]
-            if record:
+        """Return why a node has refused these settings since this process asked, or "". No later start logs it."""
+        identity = self._spec["identity"]
+        with suppress(OSError, ValueError):
+            digest, at_s, reason = json.loads((self._folder / START_LOCK).read_bytes()[RECORD_BYTES_MAX:])
+            if digest == identity["digest"] and identity["began_s"] <= at_s <= SystemClock().monotonic():
                 os.truncate(self._folder / STDERR, 0)
-        return record.decode(errors="replace")
+                return str(reason)
+        return ""
 
     def _log_last_words(self) -> None:
         """Log what the last node wrote when it failed. No process was connected to it any more by then."""
@@ -137,7 +136,7 @@ class NodeStarter:
         because it may bring the remedy. So may a process with other settings, which waits only half of the pause.
         """
         now_s, identity = SystemClock().monotonic(), self._spec["identity"]
-        record, settings = os.pread(lock, RECORD_BYTES_MAX, 0), self._settings
+        record, settings = os.pread(lock, RECORD_BYTES_MAX, 0), f"{identity['version']} {identity['digest']}\n".encode()
         try:
             last_s, pause_s = map(float, record[:TIMES_BYTES].split())
         except ValueError:
@@ -148,7 +147,6 @@ class NodeStarter:
             return False
         times = f"{now_s:20.6f} {min(2 * pause_s, RESTART_S_MAX) or RESTART_S:5.1f}\n".encode()
         with suppress(OSError):  # if the disk is full, the node says so
-            os.ftruncate(lock, RECORD_BYTES_MAX)
             os.pwrite(lock, times.ljust(TIMES_BYTES) + settings, 0)
         return True
 
@@ -170,6 +168,14 @@ class NodeStarter:
         finally:
             os.close(stderr)
         _children.append(self._child)
+
+
+def leave_refusal(lock: int, spec: NodeSpec, reason: str) -> None:
+    """In a node, leave the reason for `take_refusal`. It outlasts the start of a node with other settings."""
+    with suppress(OSError):
+        os.ftruncate(lock, RECORD_BYTES_MAX)
+        refusal = json.dumps([spec["identity"]["digest"], SystemClock().monotonic(), reason])
+        os.pwrite(lock, refusal.encode(), RECORD_BYTES_MAX)
 
 
 def interpreter() -> str:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from peercron.client.launcher import node_for_calls
-from peercron.client.launcher.node_process import RECORD_BYTES_MAX
+from peercron.client.launcher.node_process import leave_refusal
 from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, read_record, write_record
 from peercron.daemon.long_turns import run_watched
@@ -61,8 +61,7 @@ def run(folder: Path, lock: int, listener: int, spec: NodeSpec, read_options: Re
         sys.stderr.write(f"peercron: {error}\n")
         if not isinstance(error, ConfigError):
             return FAILED
-        with suppress(OSError):  # each process that is starting raises this error
-            os.pwrite(lock, str(error).encode(errors="replace"), RECORD_BYTES_MAX)
+        leave_refusal(lock, spec, str(error))
         return USAGE
     if not code:
         os.ftruncate(lock, 0)  # the next node may start without a pause

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from peercron.client.launcher import node_process, node_socket, node_spec
-from peercron.client.launcher.node_process import NodeStarter
+from peercron.client.launcher.node_process import NodeStarter, leave_refusal
 from peercron.client.launcher.node_spec import reason_to_replace
 from peercron.client.node_directory import SOCKET, START_LOCK, is_locked
 from peercron.clock import ManualClock
@@ -190,3 +190,13 @@ def test_all_that_a_node_reads_at_its_start_changes_the_digest(tmp_path, monkeyp
     assert len({each["identity"]["digest"] for each in found}) == len(found)
     monkeypatch.setenv("DATABASE_URL", "other")
     assert spec()["identity"]["digest"] == found[-1]["identity"]["digest"]
+
+
+def test_a_refusal_outlasts_another_start_and_reaches_only_the_processes_that_had_asked(tmp_path):
+    wrong, other = spec(options=["--wrong"]), spec()
+    (tmp_path / "node.stderr").touch()
+    with open(tmp_path / START_LOCK, "w+b") as lock:
+        leave_refusal(lock.fileno(), wrong, "no such option")
+        assert NodeStarter(tmp_path, spec())._record_start(lock.fileno())
+    found = [NodeStarter(tmp_path, each).take_refusal() for each in (wrong, other, spec(options=["--wrong"]))]
+    assert found == ["no such option", "", ""]
