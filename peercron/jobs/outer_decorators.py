@@ -34,4 +34,5 @@ def _parts(value: object) -> list[object]:
     """Return the objects that a wrapper holds itself. The globals of a function are not among them."""
     if type(value) is FunctionType:
         return [value.__closure__, value.__defaults__, value.__kwdefaults__, vars(value)]
-    return [] if issubclass(type(value), type | ModuleType) else gc.get_referents(value)
+    is_mock = type(value).__module__ == "unittest.mock"
+    return [] if is_mock or issubclass(type(value), type | ModuleType) else gc.get_referents(value)

@@ -122,6 +122,12 @@ def test_a_mock_or_a_wrapper_with_a_name_of_its_own_is_no_decorator_above(load):
         assert cluster.run("sync").state == "succeeded"
 
 
+def test_a_mock_that_calls_the_job_is_no_decorator_above(load):
+    job = load(SYNC).sync
+    with mock.patch("depot.sync", wraps=job) as spy, InlineCalls():
+        spy.enqueue_sync()
+
+
 def test_an_application_does_not_start_with_a_job_that_no_process_could_find(load):
     load("").make()
     with pytest.raises(ConfigError, match="a process of its own cannot find it"):
