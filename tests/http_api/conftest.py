@@ -26,6 +26,7 @@ from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.members import OpenSession
+from peercron.core.commands.older_levels import command_for_level
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.feature_level import LEVEL
@@ -126,7 +127,7 @@ class FakeNode:
         assert timeout_s > 0
         if self.fails is not None:
             raise self.fails
-        verdict = await self.do(command, once, by)
+        verdict = await self.do(command_for_level(command, self.state.level), once, by)
         if isinstance(verdict, Done):
             return verdict
         raise Refused(verdict.code.value, words(verdict.detail), verdict.index, reason=verdict.detail)

@@ -29,6 +29,14 @@ def spec_for_level(state: ClusterState, spec: JobSpec) -> JobSpec:
     return spec if definition is spec.definition else replace(spec, definition=definition)
 
 
+def notes_on_level(state: ClusterState, spec: JobSpec) -> list[str]:
+    """Return a note if the cluster would store the job without some of its keys."""
+    if spec_for_level(state, spec) is spec:
+        return []
+    keys = {'overlap = "forbid"': spec.definition.is_forbid_explicit, "notify = []": spec.definition.notify.is_quiet}
+    return [f"{', '.join(filter(keys.get, keys))}: stored only when all members run 0.8.0; apply the job again then"]
+
+
 def _newer_keys(command: ApplyJobs) -> Iterator[str]:
     for definition in command.definitions:
         if isinstance(definition.task, CommandTask) and definition.task.shares_data:

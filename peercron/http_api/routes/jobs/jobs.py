@@ -53,6 +53,7 @@ from peercron.http_api.endpoints import Reply, serves
 from peercron.http_api.interfaces import CLOCK, node_of
 from peercron.http_api.parsing.job_bodies import json_or_toml, only_job
 from peercron.http_api.parsing.json_bodies import json_body
+from peercron.http_api.parsing.newer_keys import notes_on_level
 from peercron.http_api.parsing.preconditions import expected_revision, revision_to_delete
 from peercron.http_api.parsing.request_parameters import (
     fresh_state,
@@ -308,6 +309,7 @@ async def _put_job(
     notes = notes_on_edit(state, uid, spec.definition, now_ms)
     if not uid:
         uid, notes = as_new_job(state, spec, now_ms)
+    notes = [*notes, *notes_on_level(state, spec)]
     done = await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status, minds_owner))
     if uid == f"{done.index:x}":  # an earlier try of this request has created the job
         status = 201

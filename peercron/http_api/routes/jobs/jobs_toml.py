@@ -33,7 +33,7 @@ from peercron.http_api.auth.visible_node import visible_node
 from peercron.http_api.endpoints import serves
 from peercron.http_api.interfaces import CLOCK, node_of
 from peercron.http_api.parsing.job_bodies import json_or_toml, only_job
-from peercron.http_api.parsing.newer_keys import refuse_newer_keys, spec_for_level
+from peercron.http_api.parsing.newer_keys import notes_on_level, refuse_newer_keys, spec_for_level
 from peercron.http_api.parsing.request_parameters import (
     fresh_state,
     own_key,
@@ -239,10 +239,8 @@ async def _with_reverted_moves(state: ClusterState, document: JobsDocument) -> J
 
 def _for_level(state: ClusterState, spec: JobSpec, notes: dict[str, str]) -> JobSpec:
     """Return the job as the cluster stores it. A file that 0.7.0 accepts must not fail during the upgrade."""
-    if (stored := spec_for_level(state, spec)) is not spec:
-        key = 'overlap: "forbid"' if spec.definition.is_forbid_explicit else "notify: []"
-        notes[spec.key] = f"{key} is stored only when all members run 0.8.0; apply the job again then"
-    return stored
+    notes.update((spec.key, note) for note in notes_on_level(state, spec))
+    return spec_for_level(state, spec)
 
 
 def _with_own_task(state: ClusterState, spec: JobSpec, notes: dict[str, str]) -> JobSpec:

@@ -12,6 +12,7 @@ from tests.http_api.conftest import Site
 
 A = {"name": "a", "every": "1s", "shell": "true"}
 B = {"name": "b", "schedule": "0 2 * * *", "shell": "true"}
+QUIET = {"notify": {"to": []}}
 FILE = {"version": 1, "owner": "ops", "jobs": [A, B]}
 
 
@@ -167,6 +168,16 @@ def test_a_seed_only_applies_to_a_cluster_without_jobs(tmp_path: Path) -> None:
     path.write_text("[[jobs]]\n")
     with pytest.raises(ConfigError, match="name: required"):
         seed_command(path)
+
+
+@pytest.mark.parametrize("keys", [QUIET, {"overlap": "forbid"}, QUIET | {"overlap": "forbid"}])
+@pytest.mark.parametrize("path", ["/v1/jobs", "/v1/apply"])
+async def test_an_answer_names_each_key_that_an_upgrade_cannot_store_yet(site: Site, path: str, keys: dict) -> None:
+    site.node.state.level = 7
+    job = {"name": "a", "shell": "x"} | keys
+    answer = (await site.ask("POST", path, job if path == "/v1/jobs" else {"jobs": [job]})).json
+    (note,) = answer.get("changes", [answer])[0]["notes"]
+    assert [key for key in ("notify", "overlap") if key in note] == list(keys)
 
 
 async def test_an_explicit_forbid_is_planned_stored_patched_and_exported(site: Site) -> None:
