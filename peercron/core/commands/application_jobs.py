@@ -21,7 +21,7 @@ class OpenScheduler(Command):
 
 @command("declare_job", since=4)
 class DeclareJob(Command):
-    """Create or change an application job. Of an existing one, only task, description and `notify.to` change."""
+    """Create or change an application job. Of an existing one, only task, description and recipients change."""
 
     definition: Definition
     #: The session of the scheduler. 0: the sender runs no jobs.
