@@ -74,7 +74,7 @@ def read_task(table: JobTable, add_problem: AddProblem) -> Task:
     for key, tasks in KEYS_OF_TASKS.items():
         if getattr(table, key) not in (None, "") and given and not set(tasks) & set(given):
             hint = _KEYS_IN_CONTAINER.get(key, "") if "container" in given else ""
-            hint += '; user = "" leaves out that of [defaults]' * (key == "user")
+            hint += '; if it comes from [defaults], give the job user = ""' * (key == "user")
             offered = [task for task in tasks if task not in _NOT_OFFERED]
             add_problem(key, f"allowed only with {' or '.join(offered)}{hint}")
     if table.http is not None:
