@@ -57,7 +57,7 @@ async def inspect(page, name):
 
 
 async def test_parts_are_shown_by_their_elements_which_stay_text(cluster, page):
-    [flow] = cluster.request("GET", "/v1/flows")["flows"]
+    [flow] = [each for each in cluster.request("GET", "/v1/flows")["flows"] if each["job"] == "default/list"]
     await go(page, f"#/flow/{quote(flow['id'], safe='')}", "list")
     await page.says("aside .items li", MARKUP)
     await inspect(page, "flow")
