@@ -5,7 +5,9 @@ A class may have attributes of its own: methods, and names that are neither a ke
 
 from __future__ import annotations
 
+from collections import ChainMap
 from collections.abc import Iterator, Mapping
+from dataclasses import MISSING, Field
 from difflib import get_close_matches
 from functools import cached_property
 from types import FunctionType
@@ -26,6 +28,7 @@ _KEYS: Final = tuple(JobKeys.__annotations__)
 #: An attribute that is this similar to a key is refused as its typo. A less similar keyword gets a hint.
 TYPO_SIMILARITY, HINT_SIMILARITY = 0.85, 0.8
 _METHODS: Final = FunctionType | classmethod | staticmethod | property | cached_property
+_OF_INSTANCES: Final = property | cached_property | Field
 
 
 def job_keys(kind: type[Job]) -> dict[str, Any]:
@@ -98,6 +101,9 @@ def _unknown_key(kind: type[Job], name: str, values: Mapping[str, object]) -> st
 def _conflicts(kind: type[Job], values: Mapping[str, Any]) -> Iterator[str]:
     if any(vars(base).get("tz") and vars(base).get("timezone") for base in kind.__mro__):
         yield "tz: is another name of timezone; write only one of them"
+    for key, value in ChainMap(*map(vars, kind.__mro__[:-1])).items():  # type: ignore[arg-type] # they are only read
+        if isinstance(value, _OF_INSTANCES) and key in _KEYS and getattr(value, "default", MISSING) is MISSING:
+            yield f"{key}: is a key of the job, so the class must have its value; if it is not, call it _{key}"
     if not isinstance(values.get("in_process"), bool | None):
         yield "in_process: must be True or False"
     for key in OWN_PROCESS_KEYS if kind.in_process is True else ():

@@ -1,5 +1,6 @@
 """A key of a Python job has its effect or is refused, and a class may have attributes of its own."""
 
+from dataclasses import field
 from datetime import UTC, datetime
 from zoneinfo import ZoneInfo
 
@@ -136,6 +137,12 @@ def test_no_foreign_key_is_ours():
 def test_a_class_has_attributes_and_methods_of_its_own():
     own = {"path": "/srv", "model": "large", "users": ("ann",), "timeouts": 3, "group": "ops", "_max_retries": 5}
     assert job_keys(subclass(**own, sync=lambda self: None)) == {"name": "work"}
+
+
+@pytest.mark.parametrize("value", [property(lambda self: "@daily"), field(default_factory=lambda: "@daily")])
+def test_a_key_that_only_an_instance_would_have_is_refused(value):
+    with pytest.raises(ConfigError, match="schedule: is a key of the job, so the class must have its value"):
+        subclass(schedule=value)
 
 
 def test_for_each_allows_the_keys_of_mode_parallel():

@@ -34,6 +34,19 @@ def play_unrepaired_flow_in_two_namespaces(t: Team) -> None:
         promise((step in names) == is_seen, "a step's problem is for those who may read its job", names)
 
 
+def play_labels_of_a_job_with_hidden_resources(t: Team) -> None:
+    """The team edits a job whose pool, channel and group it does not see. No note names another team's group."""
+    hidden = f"{t.tag}-of-admins"
+    t.succeeds(request("putPool", {"size": 1}, name=hidden), ADMIN)
+    t.succeeds(request("setChannel", {"kind": "mail", "target": "ops@example.org"}, name=hidden), ADMIN)
+    keys = {"pool": hidden, "notify": [hidden], "workers": [hidden]}
+    t.job(by=ADMIN, **keys)
+    table = t.table(description="nightly", **keys)
+    t.succeeds(request("planJobs", file_of(table), draft=1, replaces=t.key), t.owner())
+    t.succeeds(request("putJob", table, name=t.key), t.owner())
+    t.succeeds(request("rollBackJob", {"dry_run": True}, name=t.key), t.owner())
+
+
 def play_moves(t: Team) -> None:
     """A move needs `jobs` on both sides, and the history follows the job."""
     foreign = file_of(t.table(moved_from=t.other.job()))

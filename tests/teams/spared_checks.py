@@ -18,6 +18,7 @@ SPARED = {
         "application_jobs.finish_claimed_run: is_of_team",
         "application_jobs.list_application_jobs: is_of_team",
         "events._file_filter: visible_namespaces",
+        "jobs.refuse_unworkable_job: visible_node",
         "output_readers.reader_of: forwarded_credentials",
         "LISTED: followers",
         "LISTED: ended_runs",

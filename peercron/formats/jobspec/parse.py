@@ -318,6 +318,7 @@ def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
         job |= {"pool": "x"} if "priority" in defaults and not defaults.get("pool") else {}
         job |= {"params": without_required(defaults["params"])} if "params" in defaults else {}
         job = without_keys(job, ["keep_result", "require"])  # few jobs may have these, so each such job checks them
+        job |= {"retry": {"max": 1} | retry} if isinstance(retry := job.get("retry"), dict) else {}
         job |= {"slice": job.get("slice", "1d")} if job.get("mode") == Mode.SLICE else {}
         try:
             _read_keys(job, path="defaults")

@@ -128,3 +128,9 @@ def test_the_tables_are_merged_in_one_of_several_files_too(tmp_path: Path) -> No
         (tmp_path / f"{name}.toml").write_text(f'[defaults]\nnotify = ["{name}"]\n{job}')
     definitions = read_document(open_file_set([str(tmp_path)]).document).definitions
     assert [each.notify.to for each in definitions] == [("a",), ("b",)]
+
+
+def test_the_pauses_of_the_defaults_need_no_max_of_their_own():
+    document = {"defaults": {"retry": {"base": "1s"}}, "jobs": [{"name": "a", "shell": "true", "retry": 3}]}
+    retry = read_document(document).specs[0].definition.retry
+    assert (retry.max, retry.base_ms) == (3, 1_000)
