@@ -75,6 +75,7 @@ def _save(
         route = routes.PUT_JOB.of(key)
     elif yes or _confirm(options, f"Move {short_name(key)} to the new name? Otherwise both jobs run."):
         route = routes.MOVE_JOB.of(key)
+        print_message(options, f"{short_name(key)} moves to the new name, with its history")
     else:
         route, headers = routes.CREATE_JOB, {}
     is_name_taken = changes[0]["job"] != key and changes[0]["action"] != "create"

@@ -115,7 +115,7 @@ def test_a_changed_name_moves_or_copies_the_job(hello: Shell, tmp_path: Path, an
 
 
 def test_a_changed_name_moves_the_job_if_nothing_is_asked(hello: Shell, tmp_path: Path) -> None:
-    hello("job", "edit", "hello", "--yes", EDITOR=editor(tmp_path, "s/hello/hi/"))
+    assert "hello moves to" in hello.ok("job", "edit", "hello", "--yes", EDITOR=editor(tmp_path, "s/hello/hi/"))
     assert hello.ok("job", "list", "-o", "name").split() == ["hi"]
 
 
