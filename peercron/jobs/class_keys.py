@@ -5,7 +5,6 @@ A class may have attributes of its own: methods, and names that are neither a ke
 
 from __future__ import annotations
 
-from collections import ChainMap
 from collections.abc import Iterator, Mapping
 from dataclasses import MISSING, Field
 from difflib import get_close_matches
@@ -101,7 +100,8 @@ def _unknown_key(kind: type[Job], name: str, values: Mapping[str, object]) -> st
 def _conflicts(kind: type[Job], values: Mapping[str, Any]) -> Iterator[str]:
     if any(vars(base).get("tz") and vars(base).get("timezone") for base in kind.__mro__):
         yield "tz: is another name of timezone; write only one of them"
-    for key, value in ChainMap(*map(vars, kind.__mro__[:-1])).items():  # type: ignore[arg-type] # they are only read
+    written = {name: value for base in reversed(kind.__mro__) for name, value in vars(base).items()}
+    for key, value in written.items():
         if isinstance(value, _OF_INSTANCES) and key in _KEYS and getattr(value, "default", MISSING) is MISSING:
             yield f"{key}: is a key of the job, so the class must have its value; if it is not, call it _{key}"
     if not isinstance(values.get("in_process"), bool | None):

@@ -26,7 +26,9 @@ from peercron.formats.jobspec.statuses import render_status
 RESOURCES = (
     DeclaredCalendar("a", ("sat", "2026-12-24..2027-01-01")),
     DeclaredPool("a", 0),
-    DeclaredChannel("a", ChannelKind.MAIL, "root@localhost", digest="07:00", quiet="22:00-07:00", timezone="UTC", cluster=False),
+    DeclaredChannel(
+        "a", ChannelKind.MAIL, "root@localhost", digest="07:00", quiet="22:00-07:00", timezone="UTC", cluster=False
+    ),
     DeclaredChannel("b", ChannelKind.NTFY, "https://example.org/a", token=Reference(SecretSource.ENV, "TOKEN")),
     DeclaredChannel("c", ChannelKind.COMMAND, "cat"),
 )
