@@ -54,7 +54,7 @@ def test_another_node_processes_an_item_when_its_node_dies(tmp_path: Path, size:
         wait_for(lambda: any(row["attempts"] > 1 for row in cluster.ledger("mails")), "the item to be delivered again")
         victim.spawn()
         victim.wait_ready()
-        cluster.add_job({key: value for key, value in job.items() if key != "every"})
+        cluster.add_job({key: value for key, value in job.items() if key not in ("every", "misfire")})
         wait_for(lambda: not live_runs(cluster), "the last item")
         check_ledger(cluster, log)
 
@@ -88,6 +88,6 @@ def test_no_item_is_lost_when_one_of_two_nodes_hangs_while_it_works_on_one(tmp_p
         hung.signal(signal.SIGCONT)
         before = len(cluster.ledger("mails"))
         wait_for(lambda: len(cluster.ledger("mails")) >= before + 6, "both nodes to continue")
-        cluster.add_job({key: value for key, value in job.items() if key != "every"})
+        cluster.add_job({key: value for key, value in job.items() if key not in ("every", "misfire")})
         wait_for(lambda: not live_runs(cluster), "the last item")
         check_ledger(cluster, log)

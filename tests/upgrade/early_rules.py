@@ -44,6 +44,7 @@ TESTS: Final = {
         "core/queries/flows/test_step_results.py::test_a_step_by_hand_misses_only_an_object_from_level_7_on",
     ),
     7: (
+        "background/alerts/test_problem_watcher.py::test_a_failed_import_is_one_finding_and_sends_an_alert",
         "core/queries/alerts/test_default_channels.py::test_a_job_without_notify_stays_quiet_until_all_members_are_upgraded",
         "core/placement/test_missing_job_classes.py::test_at_level_7_only_a_new_session_lacks_no_class",
         "core/placement/test_missing_job_classes.py::test_a_success_ends_the_mark_of_its_class_from_level_8_on",
