@@ -222,7 +222,11 @@ async def test_a_failed_import_is_one_finding_and_sends_an_alert(
 ) -> None:
     site.node.state.level = level
     site.node.counters.import_problem = "cannot import the jobs of shop: ValueError"
-    assert ("import_failed n1" in await look(watcher, site)) is alerts
+    site.node.counters.backup_problem = "the folder is missing"  # level 7 would refuse it with a newer problem
+    assert set(await look(watcher, site)) & {"import_failed n1", "backup n1"} == {
+        "backup n1",
+        *["import_failed n1"] * alerts,
+    }
     findings = (await site.get("/v1/doctor")).json["findings"]
     assert [row["what"] for row in findings if "import" in row["check"]] == [site.node.counters.import_problem]
     site.node.counters.import_problem = ""
