@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from peercron.system.config.shared_settings import COMPARED, Shared
 from peercron.system.service_steps import Action, ServiceStep, advised, change_setting
-from peercron.views.findings import Finding, warning
+from peercron.views.findings import Finding, note, warning
 
 if TYPE_CHECKING:
     from peercron.formats.api.cluster import Diagnosis
@@ -63,4 +63,6 @@ def _finding(flag: str, shared: Shared, groups: list[_Group]) -> Finding:
         see = ServiceStep(Action.SEE_SETTINGS, host=model.names[0])
         advice = advised(f"start {others} with the {flag} of {model.names[0]}", change_setting(flag), see)
     what = f"{flag} differs ({listed}), so {shared.effect}"
+    if shared.may_differ:
+        return note("settings_differ", "cluster", what, advised(f"unless that is intended, {advice}", advice))
     return warning("settings_differ", "cluster", what, advice)

@@ -27,7 +27,7 @@ from peercron.system.net.address import is_loopback, is_unspecified, split_addre
 from peercron.system.text.control_characters import printable
 
 #: The command for another host repeats these settings. `_install_line` adds those of TLS.
-SHARED_KEYS: Final = tuple(key for key in (*COMPARED, *COPIED) if key not in ("tls", "tls_ca", *CREDENTIALS))
+SHARED_KEYS: Final = tuple(key for key in (*COPIED, *COMPARED) if key not in ("tls", "tls_ca", *CREDENTIALS))
 #: A worker reports to systemd every five seconds.
 WORKER_CHECKS_MAX: Final = 24
 WORKER_CHECK_S: Final = 0.5

@@ -8,14 +8,8 @@ from dataclasses import replace
 from peercron.cli.monitoring.setting_differences import setting_differences
 from peercron.system.config.fields import FIELDS
 from peercron.system.config.settings import load
-from peercron.system.config.shared_settings import COMPARED, COPIED, comparable_values
+from peercron.system.config.shared_settings import COMPARED, COPIED, OWN, comparable_values
 
-#: These describe one host, or matter only for its first start.
-OWN = (
-    "peers", "self", "name", "http", "data_dir", "join", "role", "expect", "bootstrap", "rejoin", "leave_on_terminate",
-    "stop_wait", "dc", "tags", "guardian_socket", "seed", "secret_file", "first_token", "insecure", "tls_cert",
-    "tls_key", "log_format", "log_level", "runs_max", "lost_after_max", "output_max",
-)  # fmt: skip
 BEAT = {"beat": "https://watcher.invalid/hush"}
 
 
@@ -33,7 +27,7 @@ def found(witness="", **nodes):
 
 
 def test_each_setting_is_either_compared_or_copied_or_the_own_of_a_host():
-    """Enter a new setting in `shared_settings`, or in OWN."""
+    """Enter a new setting in `shared_settings`."""
     assert sorted([*COMPARED, *COPIED, *OWN]) == sorted(spec.key for spec in FIELDS)
 
 
@@ -44,9 +38,24 @@ def test_a_member_that_has_a_setting_is_the_model_also_if_most_lack_it():
     ]
 
 
-def test_the_majority_is_the_model_and_a_valid_difference_is_no_finding():
+def test_the_majority_is_the_model_and_a_difference_that_may_be_intended_is_a_note():
     assert found(a=values(profile="wan"), b=values(keep_history="1d"), c=values()) == [
         ("warning", "--profile differs (b, c: lan; a: wan)", "start a with --profile lan"),
+        (
+            "note",
+            "--keep-history differs (a, c: 90d; b: 1d)",
+            "unless that is intended, start b with --keep-history 90d",
+        ),
+    ]
+
+
+def test_a_member_without_the_backup_dir_of_the_others_is_named():
+    assert found(a=values(backup_dir="/srv/backup"), d=values()) == [
+        (
+            "note",
+            "--backup-dir differs (a: /srv/backup; d: not set)",
+            "unless that is intended, start d with --backup-dir /srv/backup",
+        )
     ]
 
 
