@@ -17,8 +17,8 @@ RAISES = True
 #: A running function has its jobs under this name among its local variables, because a frame takes no weak reference.
 _IN_LOCALS: Final = ".peercron"
 
-#: Module -> the code and the globals of its latest execution, and key -> "module:name" of the jobs that it has made.
-_executions: dict[str, tuple[CodeType, dict[str, Any], dict[str, str]]] = {}
+#: Module -> the code and the globals of its latest execution, and the jobs that it has made, by key.
+_executions: dict[str, tuple[CodeType, dict[str, Any], dict[str, type[Job]]]] = {}
 
 
 def check_definition(kind: type[Job]) -> None:
@@ -29,13 +29,22 @@ def check_definition(kind: type[Job]) -> None:
     if caller is not None and ("_keywords" in vars(kind) or "<locals>" not in kind.__qualname__):
         of_module = _jobs_of_import(caller)
         earlier = _jobs_of_function(caller) if of_module is None else of_module
-        if rival := earlier.get(key_of(kind)):
+        if (rival := earlier.get(key_of(kind))) and not _is_same_job(rival, kind):
             # A test may define its job again. So a function's job is refused only when a node gets it.
-            problems += [same_name(rival, kind)] * (of_module is not None)
-            kind._has_replaced = rival == path_of(kind)  # noqa: SLF001 - hidden from users only
-        earlier[key_of(kind)] = path_of(kind)
+            problems += [same_name(path_of(rival), kind)] * (of_module is not None)
+            kind._has_replaced = path_of(rival) == path_of(kind)  # noqa: SLF001 - hidden from users only
+        earlier[key_of(kind)] = kind
     if problems and RAISES:
         raise ConfigError(problems)
+
+
+def _is_same_job(first: type[Job], second: type[Job]) -> bool:
+    """Return whether both were made from one function, with the same keywords."""
+    names = [("_function", *vars(each).get("_keywords", ())) for each in (first, second)]
+    values = [
+        {name: getattr(each, name, each) for name in own} for each, own in zip((first, second), names, strict=True)
+    ]
+    return values[0] == values[1]
 
 
 def same_name(rival: str, kind: type[Job]) -> Problem:
@@ -45,7 +54,7 @@ def same_name(rival: str, kind: type[Job]) -> Problem:
     return Problem(path_of(kind), f"{why} too, and only one could run; {advice}")
 
 
-def _jobs_of_import(caller: FrameType) -> dict[str, str] | None:
+def _jobs_of_import(caller: FrameType) -> dict[str, type[Job]] | None:
     """Return the jobs of the module whose top-level code has led to this frame. A reload begins without any.
 
     Returns None if there is no such module, or if it is a program whose library has called back, such as a test runner.
@@ -66,8 +75,8 @@ def _jobs_of_import(caller: FrameType) -> dict[str, str] | None:
     return known[2]
 
 
-def _jobs_of_function(caller: FrameType) -> dict[str, str]:
+def _jobs_of_function(caller: FrameType) -> dict[str, type[Job]]:
     """Return the jobs that this call of a function has defined."""
     is_function = caller.f_code.co_flags & inspect.CO_OPTIMIZED
-    found: dict[str, str] = caller.f_locals.setdefault(_IN_LOCALS, {}) if is_function else {}
+    found: dict[str, type[Job]] = caller.f_locals.setdefault(_IN_LOCALS, {}) if is_function else {}
     return found

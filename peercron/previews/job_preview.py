@@ -87,11 +87,11 @@ def schedule_view(
     if not uid and depends_on_uid(trigger):
         return in_words
     zone = zone_of(trigger)
-    runs = [datetime.fromtimestamp(slot / 1_000, UTC) for slot in next_runs(state, definition, now_ms, uid, count)]
+    runs = [datetime.fromtimestamp(slot / 1_000, UTC) for slot in _next_runs(state, definition, now_ms, uid, count)]
     return in_words | {"next": [run.astimezone(zone).isoformat(timespec="seconds") for run in runs]}
 
 
-def next_runs(state: ClusterState, definition: Definition, now_ms: int, uid: str, count: int) -> list[int]:
+def _next_runs(state: ClusterState, definition: Definition, now_ms: int, uid: str, count: int) -> list[int]:
     """Return the next slots that no calendar excludes, at most `count`."""
     job, found, slot = Job(uid, definition, 0, 0, 0), list[int](), now_ms
     if uid in state.jobs:

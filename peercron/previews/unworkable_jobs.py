@@ -6,15 +6,13 @@ These are no rules of the state machine, so a stored job goes on running, and an
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import pairwise
-from typing import Final
 
 from peercron.access.sight import sight_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.task_kinds import CommandTask
-from peercron.core.model.triggers import TIMED, AtTrigger
+from peercron.core.model.triggers import AtTrigger
 from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.nodes.workers import worker_named
@@ -22,13 +20,9 @@ from peercron.core.queries.slots.misfire_and_overlap import window_ms
 from peercron.errors import Problem
 from peercron.formats.api.cluster import Status
 from peercron.formats.jobspec.parse import JobSpec
-from peercron.previews.job_preview import next_runs
 from peercron.system.host.job_users import install_command, is_named
 from peercron.units import format_duration, format_instant
 from peercron.views.teams.team_advice import whom_to_ask
-
-#: `expect.success` is compared with the gaps between this many slots. They span a weekend of a daily job.
-SLOTS_COMPARED: Final = 8
 
 
 def problems_of_job(
@@ -43,12 +37,9 @@ def problems_of_job(
         yield from _problems_on_members(state, definition, node)
     if present is None and (deleted := returning_job(sight_of(state).state, definition, now_ms)) is not None:
         present = deleted.job
-    # Time passes, so the slots are checked only when their keys are written.
-    before = present.definition if present is not None else None
-    if before is None or before.trigger != definition.trigger:
+    # Time passes, so the slot is checked only when its key is written.
+    if present is None or present.definition.trigger != definition.trigger:
         yield from _lost_slot(definition, spec.status or JobStatus(), now_ms)
-    if before is None or (before.trigger, before.expect) != (definition.trigger, definition.expect):
-        yield from _false_alarm(state, definition, present.uid if present is not None else "", now_ms)
 
 
 def missing_resources(state: ClusterState, definition: Definition, *, is_seed: bool = False) -> Iterator[Problem]:
@@ -95,16 +86,3 @@ def _lost_slot(definition: Definition, status: JobStatus, now_ms: int) -> Iterat
     if not (status.is_done or (status.pause is not None and trigger.at_ms <= status.pause.end_ms)):
         fact = f"{format_instant(trigger.at_ms)} has passed by more than misfire.window ({format_duration(window)})"
         yield Problem("at", f"{fact}, so the job would never run; give a later time, or done = true if it has run")
-
-
-def _false_alarm(state: ClusterState, definition: Definition, uid: str, now_ms: int) -> Iterator[Problem]:
-    """Yield a problem if `expect.success` would soon raise an alarm, although each slot succeeds."""
-    limit_ms = definition.expect.success_ms
-    if not limit_ms or not isinstance(definition.trigger, TIMED) or definition.after:
-        return
-    slots = next_runs(state, definition, now_ms, uid, SLOTS_COMPARED)
-    from_ms, to_ms = max(pairwise(slots), key=lambda pair: pair[1] - pair[0], default=(0, 0))
-    if to_ms - from_ms >= limit_ms:
-        gap = f"the job has no slot for {format_duration(to_ms - from_ms)} after {format_instant(from_ms)}"
-        mend = "allow more than this gap, plus the time of a run"
-        yield Problem("expect.success", f"{format_duration(limit_ms)} would raise a false alarm: {gap}; {mend}")

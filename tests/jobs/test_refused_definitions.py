@@ -84,6 +84,13 @@ def test_an_application_does_not_start_with_two_jobs_of_one_name(load):
         start("depot", "depot_two")
 
 
+def test_one_function_with_the_same_keys_is_one_job_however_often_it_is_given(load):
+    twice = "def sync(): ...\nfirst, second = peercron.job(timeout='1m')(sync), peercron.job(timeout={!r})(sync)"
+    assert len(class_loader.document(load(twice.format("1m")).__name__)["jobs"]) == 1
+    with pytest.raises(ConfigError, match="only one could run"):
+        load(twice.format("2m"), "depot_two")
+
+
 def test_an_application_does_not_start_if_a_loop_in_its_factory_has_lost_a_job(load):
     load(LOOP).create_app()
     with pytest.raises(ConfigError, match="is the job sync too"):

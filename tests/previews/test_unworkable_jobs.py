@@ -1,15 +1,14 @@
-"""A barrier that cannot open is refused, and so is a limit that each weekend would exceed."""
+"""A barrier that cannot open is refused."""
 
 import pytest
 
-from peercron.core.model.policies import Expect, Mode
+from peercron.core.model.policies import Mode
 from peercron.core.model.pools import Rate
 from peercron.core.model.resources import DeclaredPool
-from peercron.core.model.triggers import CronTrigger
 from peercron.formats.jobspec.parse import JobSpec
 from peercron.previews.job_files.job_file_resources import PlannedResources
 from peercron.previews.unworkable_jobs import problems_of_job
-from tests.core.builders import HOUR, NOW, cluster, definition
+from tests.core.builders import NOW, cluster, definition
 
 
 def paths(state, **keys):
@@ -23,9 +22,3 @@ def paths(state, **keys):
 def test_a_pool_that_is_too_small_for_a_barrier_is_refused(size, rate, count, is_refused):
     state = PlannedResources([DeclaredPool("db", size, rate=rate)]).added_to(cluster("a", "b", "c"))
     assert paths(state, mode=Mode.PARALLEL, sync=True, pool="db", count=count) == ["sync"] * is_refused
-
-
-@pytest.mark.parametrize(("hours", "is_refused"), [(26, True), (72, True), (74, False)])
-def test_expect_success_must_be_longer_than_the_gaps_of_the_schedule(hours, is_refused):
-    keys = {"trigger": CronTrigger("0 2 * * 1-5"), "expect": Expect(success_ms=hours * HOUR)}
-    assert paths(cluster("a"), **keys) == ["expect.success"] * is_refused

@@ -320,7 +320,6 @@ REFUSALS: Final = {
     # These notes are about things that the cluster has.
     "a barrier, with a larger pool": Case(SYNC, "larger size", [("size = 1", "size = 2")], given=[SECOND_NODE]),
     "a barrier, with fewer parts": Case(SYNC, "count", [f"+{IT} = 1"], given=[SECOND_NODE]),
-    "false alarms": Case(job('expect = {success = "1h"}'), "allow more than this gap", [('s = "1h"', 's = "65m"')]),
     "no pool": Case(job('pool = "db"'), "peercron pool set db SIZE", [IT]),
     "no channel": Case(job('notify = {to = ["chat"]}'), "peercron channel set chat …", [IT]),
     "a worker in nodes": Case(job('nodes = ["w1"]'), 'workers = ["web"]', [f"+{IT}"], given=WORKER),
