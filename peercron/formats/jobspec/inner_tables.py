@@ -595,14 +595,14 @@ class NotifyTable(Table):
     """Alerts about the job: the channels, how many failures in a row cause an alert, and how often to remind."""
 
     to: Annotated[
-        tuple[str, ...] | None,
+        tuple[str, ...] | msgspec.UnsetType,
         Key(
             "[channels](../alerts.md#set-up-a-channel) that get alerts about the job; the short form is `notify ="
             ' ["ops"]`, and `notify = []` is quiet',
             example='["ops"]',
             default_text="those of the team, or else of the cluster",
         ),
-    ] = None
+    ] = msgspec.UNSET
     after: Annotated[
         int,
         Key(
