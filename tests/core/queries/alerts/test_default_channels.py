@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.commands.alerts import RouteAlerts, SetChannel
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.older_levels import command_for_level
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.policies import Notify
@@ -86,3 +88,10 @@ def test_a_job_without_notify_stays_quiet_until_all_members_are_upgraded(shop) -
     shop.state.level = 8
     shop.look()
     assert shop.told() == ["opened failed job"]
+
+
+@pytest.mark.parametrize(("level", "is_quiet"), [(7, False), (8, True)])
+def test_a_quiet_job_can_be_stored_during_an_upgrade(shop, level, is_quiet) -> None:
+    shop.state.level = level
+    shop.do(command_for_level(PutJob(read_job(JOB | {"notify": []}).definition), level))
+    assert [job.definition.notify.is_quiet for job in shop.state.jobs.values()] == [is_quiet]
