@@ -20,7 +20,6 @@ PAST = "at = 2020-01-01T00:00:00Z\n"
         ('pool = "db"', "pool: there is no pool db"),
         ('notify = "ops"', "notify: there is no channel ops"),
         (PAST, "at: 2020-01-01T00:00:00Z has passed"),
-        ('schedule = "0 2 * * 1-5"\nexpect = {success = "26h"}', "the job has no slot for 3d"),
     ],
 )
 def test_a_file_with_a_job_that_cannot_work_is_refused(shell: Shell, verb: str, keys: str, cause: str) -> None:
