@@ -32,6 +32,7 @@ NOT_ATTRIBUTES: Final = frozenset(
         "application",
         "background",
         "shared_data",
+        "crontab",
         "ping_reference",
         "pause",
     )
@@ -94,6 +95,7 @@ class OnceKeys(TypedDict, total=False):
     nodes: Names
     workers: Names
     where: str
+    together_on: str
     slice: Span | float
     on_absent: str
     env: Table

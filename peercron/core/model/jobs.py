@@ -150,6 +150,8 @@ class Definition:
     for_each: ForEach | None = since(6, default=None)
     #: True: the user has written overlap = forbid, which skips any new run. By default, it skips only scheduled slots.
     is_forbid_explicit: bool = since(8, default=False)
+    #: Mode standby: the jobs of a namespace with the same value share one node, and prefer the node of this name.
+    together_on: str = since(8, default="")
 
     @property
     def key(self) -> str:

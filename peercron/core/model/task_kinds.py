@@ -136,6 +136,8 @@ class CommandTask:
     script_name: str = since(6, default="")
     #: With `user` or `container`: the token of a run also covers the data of the job's namespace.
     shares_data: bool = since(8, default=False)
+    #: True: `argv` or `shell` is a line of a crontab, and gets what cron gave it.
+    is_of_crontab: bool = since(8, default=False)
 
 
 @tagged("http", since=1)
@@ -211,6 +213,10 @@ class ApplicationTask:
 
 
 Task = CommandTask | HttpTask | ClassTask | TcpTask | ApplicationTask
+
+
+def is_crontab_line(task: Task) -> bool:
+    return isinstance(task, CommandTask) and task.is_of_crontab
 
 
 # The file name under which the script of a job runs.

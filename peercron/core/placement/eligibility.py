@@ -120,8 +120,8 @@ def _why_no_candidate(state: ClusterState, definition: Definition, member: Membe
 
 def _level_to_run(definition: Definition) -> int:
     """Return the level that a worker needs for the job. An older worker gets a script without its name."""
-    if definition.priority or definition.lock_per or definition.for_each:  # only the voters read these
-        definition = replace(definition, priority=0, lock_per="", for_each=None)
+    if definition.priority or definition.lock_per or definition.for_each or definition.together_on:
+        definition = replace(definition, priority=0, lock_per="", for_each=None, together_on="")  # only for the voters
     if is_stored(definition.ping_reference):
         definition = replace(definition, ping_reference=None)
     if isinstance(definition.trigger, HookTrigger) and is_stored(definition.trigger.secret):

@@ -672,6 +672,7 @@ TEXTS: Final[dict[str, str]] = {
     "runs_max_range": "runs_max: must be from {0} to {1}, not {2}",
     "tags_limit": "tags: must have at most {0} entries, with at most {1} characters each",
     # Standby jobs.
+    "together_with": "together_on: cannot be combined with {0}, which chooses nodes for one job; remove one of them",
     "failback_mode": "job {0} has mode {1}; only a job with mode standby can fail back",
     "failback_never": 'job {0} has failback = "never"',
     "failback_done": "the job is already on {0}, the first healthy node in the job's order",

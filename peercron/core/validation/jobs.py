@@ -52,6 +52,7 @@ from peercron.core.limits import (
     TIMEOUT_MS_MAX,
     URL_LENGTH_MAX,
 )
+from peercron.core.model.health_checks import FileProbe
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import SIDE_BY_SIDE, Guarantee, Keep, Mode, OnAbsent, Overlap, Quorum, Require
 from peercron.core.model.secrets import secrets_of_job
@@ -88,6 +89,7 @@ def flaw(definition: Definition, level: int = rules.NEWEST) -> str:
         or _flaw_of_dates(definition.trigger)
         or flaw_of_task(definition.task, level)
         or flaw_of_application_job(definition)
+        or _flaw_of_together_on(definition)
         or _flaw_of_workers(definition)
         or flaw_of_for_each(definition)
         or _flaw_of_policies(definition, level)
@@ -373,6 +375,21 @@ def _flaw_of_shards(definition: Definition) -> str:
     return ""
 
 
+def _flaw_of_together_on(definition: Definition) -> str:
+    if not definition.together_on:
+        return ""
+    if not is_valid_name(definition.together_on):
+        return _invalid_name("together_on", definition.together_on)
+    if definition.mode is not Mode.STANDBY:
+        return coded("allowed_only_with", "together_on", "mode standby, which it implies")
+    watches_file = any(isinstance(check.probe, FileProbe) for check in definition.watched)
+    return (
+        coded("together_with", "checks" if definition.checks else "on.file")
+        if definition.checks or watches_file
+        else ""
+    )
+
+
 def _flaw_of_workers(definition: Definition) -> str:
     groups, mode = definition.workers, definition.mode
     if not groups:
@@ -385,7 +402,7 @@ def _flaw_of_workers(definition: Definition) -> str:
         return coded("workers_with_slice" if mode is Mode.SLICE else "workers_with_contend")
     if definition.sync:
         return coded("workers_with_sync")
-    if mode in {Mode.TURNS, Mode.STANDBY} and not definition.nodes:
+    if mode in {Mode.TURNS, Mode.STANDBY} and not (definition.nodes or definition.together_on):
         return coded("workers_need_nodes", mode.value, MEMBERS_MAX)
     by_peers = next((check for check in definition.checks if check.by_peers), None)
     return "" if by_peers is None else coded("workers_with_peer_check", by_peers.name[:NAME_LENGTH_MAX])

@@ -66,6 +66,8 @@ def flaw_of_task(task: Task, level: int) -> str:
 def _flaw_of_command(task: CommandTask) -> str:
     if task.script_name and not is_valid_script_name(task.script_name):
         return coded("invalid_script_name", SCRIPT_NAME_BYTES_MAX)
+    if task.is_of_crontab and not (task.argv or task.shell):
+        return coded("allowed_only_with", "crontab", "command or shell")
     if task.script:
         if task.argv or task.shell or task.container is not None:
             return coded("one_command")

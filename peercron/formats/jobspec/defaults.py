@@ -37,7 +37,7 @@ def _allowed_defaults(table: Mapping[str, object], defaults: Mapping[str, object
     skipped = {"dst"} if isinstance(schedule, str) and schedule.lower().startswith(EVERY_PREFIX) else set()
     skipped |= {"timezone", "jitter", "calendar"} if not set(TIME_KEYS) & table.keys() else set()
     skipped |= set(DATE_KEYS) if not {"schedule", "every"} & table.keys() else set()
-    guarantee, mode = table.get("guarantee"), table.get("mode", defaults.get("mode"))
+    guarantee, mode = table.get("guarantee"), table.get("mode", with_implied_mode(dict(defaults)).get("mode"))
     skipped |= {"retry"} if guarantee and respelled("guarantee", guarantee, Guarantee) == "at_most_once" else set()
     mode = respelled("mode", mode, Mode) if mode else Mode.SINGLE
     # `flow` is a setting for the first job of a flow, so a job with `after` does not get it from [defaults].
@@ -74,7 +74,10 @@ def _compatible(key: str, common: dict[str, Any], own: dict[str, Any], job: Mapp
         base, cap = ((common | own).get(name) for name in ("base", "cap"))
         if isinstance(base, str) and isinstance(cap, str) and _ms(base) > _ms(cap) > 0:
             return common | dict.fromkeys(("base", "cap"), own.get("base", cap))
-    if key == "concurrency" and respelled("mode", job.get("mode"), Mode) in (Mode.STANDBY, Mode.TURNS):
+    if key == "concurrency" and respelled("mode", with_implied_mode(dict(job)).get("mode"), Mode) in (
+        Mode.STANDBY,
+        Mode.TURNS,
+    ):
         return without_keys(common, ["per_node"])
     if key == "exit_codes":
         return _without_listed(without_keys(common, ["retry", "no_retry"] * bool(own.keys() - {"success"})), own)

@@ -22,8 +22,10 @@ _SHARE = lazy_pattern(r"([0-9]{1,3}) ?%")
 
 
 def with_implied_mode(table: dict[str, object]) -> dict[str, object]:
-    """Return the table of a job with the mode that its `for_each` implies, unless it names a mode itself."""
-    return table if table.get("for_each") is None else {"mode": Mode.PARALLEL.value} | table
+    """Return the table of a job with the mode that `for_each` or `together_on` implies, unless it names a mode."""
+    if table.get("for_each") is not None:
+        return {"mode": Mode.PARALLEL.value} | table
+    return {"mode": Mode.STANDBY.value} | table if table.get("together_on") else table
 
 
 def locks_requests_by_value(definition: Definition) -> bool:
@@ -89,6 +91,8 @@ def render_mode(definition: Definition) -> dict[str, Any]:
             table[key] = list(value) if isinstance(value, tuple) else msgspec.to_builtins(value)
     if definition.for_each is not None and definition.mode is Mode.PARALLEL:
         del table["mode"]  # otherwise a job from which somebody removes `for_each` would run on every node
+    if definition.together_on and definition.mode is Mode.STANDBY:
+        del table["mode"]
     if definition.failback_after_ms != DEFAULTS.failback_after_ms:
         table["failback_after"] = format_duration(definition.failback_after_ms)
     if (budget := definition.max_failures) is not None:

@@ -613,6 +613,19 @@ class JobTable(Table):
             limits={"maxLength": limits.WHERE_LENGTH_MAX},
         ),
     ] = ""
+    together_on: Annotated[
+        str,
+        Key(
+            "the jobs of a namespace with the same value [stay together](../placement.md#keep-jobs-together) on one "
+            "node, and prefer the node of this name; implies mode `standby`",
+            section="Nodes",
+            example='"n1"',
+            mode=Mode.STANDBY,
+            within_team=True,
+            since=8,
+            stored_as="together_on",
+        ),
+    ] = ""
     slice: Annotated[
         str,
         Key(
@@ -687,6 +700,20 @@ class JobTable(Table):
             default_text="`false`",
             tasks=(*_COMMANDS, "container"),
             in_defaults=False,
+            within_team=True,
+            since=8,
+            python=None,
+        ),
+    ] = None
+    crontab: Annotated[
+        bool | None,
+        Key(
+            "run the command [as cron runs a line](../from-cron.md); `peercron crontab import` sets this key",
+            section="Task",
+            example="true",
+            beside=('shell = "true"',),
+            default_text="`false`",
+            tasks=("command", "shell"),
             within_team=True,
             since=8,
             python=None,

@@ -9,7 +9,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.older_levels import definition_for_level
 from peercron.core.feature_level import objection
-from peercron.core.model.task_kinds import Background, CommandTask, HttpTask
+from peercron.core.model.task_kinds import Background, CommandTask, HttpTask, is_crontab_line
 from peercron.core.reasons import words
 from peercron.errors import Refused
 from peercron.formats.jobspec.parse import JobSpec
@@ -39,6 +39,10 @@ def notes_on_level(state: ClusterState, spec: JobSpec) -> list[str]:
 
 def _newer_keys(command: ApplyJobs) -> Iterator[str]:
     for definition in command.definitions:
+        if definition.together_on:
+            yield f"job {definition.key}: together_on"
+        if is_crontab_line(definition.task):
+            yield f"job {definition.key}: crontab"
         if isinstance(definition.task, CommandTask) and definition.task.shares_data:
             yield f"job {definition.key}: shared_data"
         if isinstance(definition.task, CommandTask) and definition.task.background is Background.KILL:
