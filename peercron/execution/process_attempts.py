@@ -336,6 +336,8 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
         launch["script_name"] = _name_of_copy(command.script_name, spec.job_key)
     if command.background is Background.KILL:
         launch["kills_background"] = True
+    if command.is_of_crontab:
+        launch["crontab"] = True
     if _needs_bash_as_shell(command):
         launch["variables"]["SHELL"] = BASH
     if command.container is not None:

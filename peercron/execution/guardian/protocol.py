@@ -88,6 +88,8 @@ class Launch(TypedDict):
     #: True: the attempt ends with the command's own process, and its other processes are ended. Without either key, it
     #: ends with the command's session.
     kills_background: NotRequired[bool]
+    #: True: the command is a line of a crontab.
+    crontab: NotRequired[bool]
     #: The results of earlier steps, as a JSON object. Missing: the attempt is not a step of a flow, so its own result
     #: is not kept.
     results: NotRequired[str]
@@ -183,6 +185,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "memory": int,
     "background": bool,
     "kills_background": bool,
+    "crontab": bool,
     "results": str,
     "lost_after_s": (int, float),
     "attempt": dict,
