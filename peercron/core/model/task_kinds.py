@@ -215,6 +215,10 @@ class ApplicationTask:
 Task = CommandTask | HttpTask | ClassTask | TcpTask | ApplicationTask
 
 
+#: A line of a crontab exits with this code if its guard says "not now"; see `system.shell.guards`.
+NOT_NOW_EXIT_CODE: Final = 237
+
+
 def is_crontab_line(task: Task) -> bool:
     return isinstance(task, CommandTask) and task.is_of_crontab
 
