@@ -85,7 +85,7 @@ def _file_options(command: Command) -> Command:
             "nodes",
             multiple=True,
             metavar="NAME",
-            help="Run the jobs only on this node, as cron does. Repeatable.  [default: any node]",
+            help="Run the jobs only on this node. Repeatable.  [default: on their old host, or together on another]",
         ),
         click.option(
             "--workers",
@@ -106,6 +106,11 @@ def _file_options(command: Command) -> Command:
             "--on-all",
             is_flag=True,
             help="Run each job on every one of these hosts, as if all had FILE.  [default: on one of them]",
+        ),
+        click.option(
+            "--any-node",
+            is_flag=True,
+            help="Start each run on any node, if the lines share no files.  [default: keep them together on one]",
         ),
     ):
         command = add(command)
@@ -208,11 +213,17 @@ def import_(
 
 def _read(files: Sequence[str], about: dict[str, Any]) -> list[CrontabFile]:
     from peercron.cli.jobs.crontab.folders import crontab_paths
+    from peercron.cli.jobs.crontab.old_hosts import as_node_name, kept_together
     from peercron.cli.jobs.crontab.read import read_crontabs
 
+    if about["any_node"] and about["on_all"]:
+        raise ConfigError([Problem("--any-node", "cannot be combined with --on-all; leave out one of them")])
     if click.get_current_context().get_parameter_source("namespace") is click.core.ParameterSource.DEFAULT:
         about = about | {"namespace": ""}
-    return read_crontabs(crontab_paths(files, lambda message: print_line(message, err=True)), about)
+    crontabs = read_crontabs(crontab_paths(files, lambda message: print_line(message, err=True)), about)
+    if about["any_node"] or about["on_all"] or len(set(about["nodes"])) == 1:
+        return crontabs
+    return [kept_together(each, as_node_name(each.source.host)) for each in crontabs]
 
 
 def _print_document(crontabs: dict[str, CrontabFile], *, paused: bool) -> None:

@@ -18,6 +18,8 @@ from peercron.core.schedule.zones import zone_named
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_job
 
+#: Cron makes up for no start that it has missed. A job may start this late, which outlasts the takeover of a node.
+LATE_START_MAX = "5m"
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 #: A reference to a variable. Unlike a shell, cron does not replace it in a setting.
 _REFERENCE = re.compile(r"\$\{?\w+\}?")
@@ -205,7 +207,7 @@ class _Converter:
         table["schedule"] = schedule
         if (zone := self.timezone or options.timezone) != "UTC":
             table["timezone"] = zone
-        table |= command.task
+        table |= command.task | {"crontab": True, "misfire": {"window": LATE_START_MAX}}
         if self.env:
             table["env"] = dict(self.env)
         if user := entry.user or options.user:

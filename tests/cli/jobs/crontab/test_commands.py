@@ -92,6 +92,8 @@ def test_a_job_gets_the_variables_above_its_line() -> None:
         "cwd": "/srv",
         "nodes": ["n1"],
         "overlap": "allow",
+        "crontab": True,
+        "misfire": {"window": "5m"},
     }
     read_job(job)
 
@@ -349,7 +351,7 @@ def test_jobs_that_release_0_2_0_imported_are_taken_over(shell: Shell, tab: Path
     ]
     shell.ok("apply", "-f", "-", stdin=json.dumps({"owner": owner, "jobs": old}))
     output = import_into(shell, tab)
-    assert f"~ first-2f47bb  take over from {owner}\n" in output
+    assert f"~ first-2f47bb  take over from {owner}: " in output
     assert "An earlier import of a file with this name created 2 other jobs. They stay" in output
     assert "delete them: peercron job rm second-d5aa2e gone-8faaf9\n" in output
     jobs = {job["name"]: job for job in shell.json("job", "list")}
