@@ -140,7 +140,7 @@ BY_KEY: Final = _names(
     restored_attempts pool_lines pool_rates pool_starts pool_grants pool_ranks resource_owners deliveries done_keys
     call_results leases lock_requests lock_owners drained lacking removed removed_workers worker_queues
     awaited_workers notices seen_files lost_successes lost_flows unrepaired_runs ended_namespaces
-    code_versions node_code"""
+    code_versions node_code colocations"""
 )
 #: Values that are computed for the reader. Caches of the whole state must be built from the whole state.
 DERIVED: Final[dict[str, Callable[[ClusterState], object]]] = {

@@ -28,7 +28,7 @@ from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Recovery, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.namespaces import EndedNamespace, Namespace
-from peercron.core.model.placement_history import Incumbent, Place, Wellness
+from peercron.core.model.placement_history import Colocation, Incumbent, Place, Wellness
 from peercron.core.model.pools import PoolIndex, Rank, Rate
 from peercron.core.model.repairs import BackfillRow, Repair
 from peercron.core.model.revisions import Revision
@@ -375,6 +375,8 @@ class ClusterState:
     code_versions: dict[str, int] = since(8, default_factory=dict)
     #: Id of a member or a worker -> (owner of jobs, digest) for each module that it has imported (absent: none).
     node_code: dict[str, tuple[tuple[str, str], ...]] = since(8, default_factory=dict)
+    #: "namespace/value of together_on" -> the node of these jobs (absent: they have none yet).
+    colocations: dict[str, Colocation] = since(8, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

@@ -11,6 +11,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES, Attempt, LedgerEntry, Run, RunState
+from peercron.core.placement.colocations import colocation_key
 from peercron.core.placement.modes.turns import turn_order
 from peercron.core.placement.shard_actions import live_shards, shard_id
 from peercron.core.queries.attempts.uncertain_attempts import disconnected_on, is_disconnected
@@ -314,7 +315,8 @@ def _placement_view(state: ClusterState, job: Job) -> jobs_api.JobDetails:
     """Return the current node of a job in mode standby, or the order of the nodes in mode turns."""
     match job.definition.mode:
         case Mode.STANDBY:
-            incumbent = state.incumbents.get(job.uid)
+            key = colocation_key(job.definition)
+            incumbent = state.colocations.get(key) if key else state.incumbents.get(job.uid)
             return {"incumbent": name_of(state, incumbent.member) if incumbent else None}
         case Mode.TURNS:
             return {"line": [name_of(state, place.member) for place in turn_order(state, job)]}

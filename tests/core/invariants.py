@@ -46,17 +46,21 @@ from peercron.core.model.runs import (
     LIVE_RUN_STATES,
     NO_RUN_STATES,
     Attempt,
+    AttemptState,
     LedgerEntry,
     Run,
     RunState,
 )
+from peercron.core.model.task_kinds import NOT_NOW_EXIT_CODE
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger, ProbeTrigger, QueueTrigger, Trigger
+from peercron.core.placement.colocations import colocation_key
 from peercron.core.queries.attempts.uncertain_attempts import is_of_old_cluster
 from peercron.core.queries.jobs import namespace_jobs
 from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.queries.pools.capacity import count_all
 from peercron.core.queries.runs.packed_runs import unpack_entry, unpack_run
+from peercron.core.queries.slots.admission import NOT_NOW
 from peercron.core.reasons import code_of
 from peercron.core.row_copies import replace
 from tests.core.application_invariants import application_violations
@@ -177,8 +181,14 @@ def _runs(state: ClusterState) -> Iterator[str]:
             yield f"run {run_id} is {run.state} with finished_ms = {run.finished_ms}"
         if run.not_before_ms and run.state is not RunState.QUEUED:
             yield f"run {run_id} is {run.state} with not_before_ms = {run.not_before_ms}"
-        if run.state in NO_RUN_STATES and (run.tries or not (run.done_by or _is_left_out_by_edit(run))):
-            yield f"run {run_id} is {run.state}, but only a slot without a run can have this state"
+        if run.state in NO_RUN_STATES and not _has_done_no_work(run):
+            yield f"run {run_id} is {run.state}, but only a run that has done no work can have this state"
+
+
+def _has_done_no_work(run: Run) -> bool:
+    if run.reason == NOT_NOW:
+        return all(each.exit_code == NOT_NOW_EXIT_CODE for each in run.tries if each.state is AttemptState.SUCCEEDED)
+    return not run.tries and bool(run.done_by or run.state is RunState.MISSED or _is_left_out_by_edit(run))
 
 
 def _is_left_out_by_edit(run: Run) -> bool:
@@ -606,6 +616,12 @@ def _placement_history(state: ClusterState) -> Iterator[str]:
         yield "a job that is not in mode turns has a rotation"
     if any(modes.get(uid) is not Mode.STANDBY for uid in state.incumbents):
         yield "a job that is not in mode standby has an incumbent"
+    for node_id, held in state.live_attempts.items():
+        for run in (state.runs[run_id] for run_id in held):
+            key, job = colocation_key(run.definition), state.jobs.get(run.job_uid)
+            row = state.colocations.get(key)
+            if row is not None and job is not None and colocation_key(job.definition) == key and row.member != node_id:
+                yield f"run {run.id} is live on {node_id}, but its colocation is on {row.member}"
     for uid, rotation in state.turns.items():
         if not rotation or len({place.member for place in rotation}) < len(rotation):
             yield f"the rotation of job {uid} is empty or has a member twice: {rotation}"

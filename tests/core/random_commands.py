@@ -22,6 +22,7 @@ from peercron.core.commands.jobs import (
     DeleteJob,
     FailBack,
     Fire,
+    MoveColocation,
     MoveJob,
     PauseJob,
     PutJob,
@@ -116,7 +117,7 @@ from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, Dec
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.secrets import Ciphertext
 from peercron.core.model.slice_mode import SliceEntry, is_leaderless
-from peercron.core.model.task_kinds import ClassTask
+from peercron.core.model.task_kinds import NOT_NOW_EXIT_CODE, ClassTask
 from peercron.core.model.tokens import NAMESPACE_SCOPES, Scope
 from peercron.core.model.triggers import (
     AtTrigger,
@@ -286,9 +287,18 @@ def _move(dice: Random, state: ClusterState) -> Command:
     return _with_status(command, state)
 
 
+def _as_imported(definition: Definition) -> Definition:
+    """Return the job with the keys that `crontab import` gives it. Its misfire window is short."""
+    keys = {"mode": Mode.STANDBY, "together_on": "a"} if definition.mode in (Mode.SINGLE, Mode.STANDBY) else {}
+    task = CommandTask(shell="true", is_of_crontab=True)
+    return replace(definition, task=task, misfire=replace(definition.misfire, window_ms=2_000), **keys)
+
+
 def _apply(dice: Random, state: ClusterState) -> Command:
     definitions = tuple(some_definition(dice) for _ in range(dice.randrange(4)))
     paused = tuple((f"default/{name}", dice.random() < 0.2) for name in JOBS if dice.random() < 0.3)
+    if state.level >= 8 and state.index % 2:
+        definitions = tuple(map(_as_imported, definitions))
     command = ApplyJobs(definitions, dice.choice((None, "file")), dice.choice((False, False, True)), paused)
     if state.level >= 6:
         command = replace(command, is_file=state.index % 4 > 0, take_over=state.index % 4 == 1)
@@ -493,6 +503,7 @@ def _contend(dice: Random, state: ClusterState) -> Command:
 def _finished(dice: Random, state: ClusterState) -> Command:
     run_id, token = _token(dice, state)
     end = AttemptFinished(run_id, token, dice.choice(ENDS), state.now_ms, dice.choice((None, 0, 1)), "why", "out")
+    end = replace(end, exit_code=NOT_NOW_EXIT_CODE) if state.level >= 8 and state.index % 3 == 0 else end
     end = replace(end, has_filled_disk=state.level >= 7 and state.index % 7 == 0)
     return replace(end, retry_after_ms=(0, 0, 0, 0, 700, -1, -2, -9)[state.index % 8]) if state.level >= 6 else end
 
@@ -506,6 +517,9 @@ def _checkpoint(dice: Random, state: ClusterState) -> Command:
         members = [*state.members, "id-x"]
         deployed = ("import:shop",) * (data[2] % 2)
         return ReportCode(members[data[1] % len(members)], (("import:shop", str(data[2] % 3)),), deployed)
+    if state.level >= 8 and data[0] % 6 in (4, 5):
+        members = [*state.members, "id-x", ""]
+        return MoveColocation("default/a", members[data[1] % len(members)], members[data[2] % len(members)])
     if state.level >= 6 and data[0] % 3 == 0:
         return ReportDefaults(run_id, token, (("db", data.hex()),))
     return Checkpoint(run_id, token, data)

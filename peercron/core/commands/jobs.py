@@ -162,6 +162,16 @@ class FailBack(Command):
     key: str
 
 
+@command("move_colocation", since=8)
+class MoveColocation(Command):
+    """Give the jobs with the same `together_on` their node; see `placement.colocations`. The planner proposes this."""
+
+    key: str
+    #: Ids of their node from now on, and of the node to which they return. Empty: no job is left, so forget the key.
+    member: str
+    home: str
+
+
 @command("fire", since=1)
 class Fire(Command):
     """Create runs for the due slots of a job, or record why they get none. Then move the job's cursor past the slots.

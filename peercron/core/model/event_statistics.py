@@ -32,6 +32,8 @@ LABEL_BY_CODE: Final[dict[str, str]] = {
     "cluster_paused": "cluster_paused",
     "last_slot_in_pause": "cluster_paused",
     "no_leader": "no_leader",
+    "guard_not_now": "guard",
+    "missed_waiting": "misfire",
     "overlap": "overlap",
     "overlap_waiting": "overlap",
     "flow_overlap": "overlap",

@@ -175,6 +175,11 @@ class Definition:
         return (*self.checks, self.trigger.check) if isinstance(self.trigger, ProbeTrigger) else self.checks
 
 
+def is_plain_standby(definition: Definition) -> bool:
+    """Return whether the job has mode standby for itself, and does not share its node through `together_on`."""
+    return definition.mode is Mode.STANDBY and not definition.together_on
+
+
 @as_struct
 class FormerCalendars:
     """The calendars, `move` and trigger of a job until an edit. They keep its slots in place; see `schedule.pins`."""

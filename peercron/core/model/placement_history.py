@@ -32,6 +32,15 @@ class Incumbent:
 
 
 @as_struct
+class Colocation:
+    """Where the jobs with the same `together_on` run; see `placement.colocations`. Both fields are ids of nodes."""
+
+    member: str
+    #: The node to which they return.
+    home: str
+
+
+@as_struct
 class Interruptions:
     """A series of occasions on which a node lost attempts, so that their runs had to begin again."""
 

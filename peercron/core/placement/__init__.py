@@ -11,6 +11,7 @@ from peercron.core.model.members import Member
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Run
 from peercron.core.model.workers import queue_of_group
+from peercron.core.placement import colocations
 from peercron.core.placement.edited_jobs import definition_for_placement, lost_checks
 from peercron.core.placement.eligibility import eligible, eligible_for_shards, ineligibility, is_candidate, may_run
 from peercron.core.placement.missing_job_classes import class_missing_everywhere, target_of, untried_members
@@ -25,6 +26,7 @@ from peercron.core.placement.suspect_members import trusted_for
 from peercron.core.placement.workers import some_workers, takes_any_worker
 from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.queries.pools.capacity import has_room_for, node_full, per_node_of
+from peercron.core.queries.slots.late_starts import why_too_late
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 
@@ -55,6 +57,8 @@ BUSY = frozenset({"all_nodes_busy", "node_busy"})
 
 def choose(state: ClusterState, job: Job, run: Run) -> Choice:
     """Choose the member for the run's next attempt, or say what the run waits for."""
+    if why := why_too_late(state, job, run, state.now_ms):  # PlaceRun then ends the run
+        return Choice(None, why)
     if run.definition is not None:  # the job may have been edited since the run began
         if why := lost_checks(state, job, run):
             return Choice(None, why)
@@ -94,6 +98,8 @@ def _stay(state: ClusterState, job: Job, run: Run, node: Member) -> Choice:
 
 def _choose(state: ClusterState, job: Job, run: Run) -> Choice:
     online = _online(state, job, run)
+    if not online and job.definition.together_on:
+        return Choice(None, colocations.why_it_waits(state, job.definition))
     if not online and (pinned := find_node(state, run.member)):
         reason = ineligibility(state, job.definition, pinned)
         name = pinned.info.name
@@ -166,6 +172,8 @@ def _without_full(state: ClusterState, job: Job, run: Run, candidates: Sequence[
 
 
 def _choose_by_mode(state: ClusterState, job: Job, run: Run, candidates: Sequence[Member]) -> Choice:
+    if job.definition.together_on:
+        return colocations.shared_node(state, job, candidates)
     # The job may have been changed to a mode with shards after this run began without shards. MODES has no entry for
     # such a mode, so the run continues without shards on the least loaded node.
     return MODES.get(job.definition.mode, least_loaded)(state, job, run, candidates)
@@ -179,6 +187,8 @@ def _online(state: ClusterState, job: Job, run: Run) -> list[Member]:
     """
     if (node := _node_with_filled_disk(state, job, run)) is not None:
         run = replace(run, member=node.info.id)
+    if job.definition.together_on:
+        return colocations.online_node(state, job.definition, run)
     if (worker := state.workers.get(run.member)) is not None and job.definition.workers:
         is_ending = state.stage is not None and state.stage.ending
         return [] if is_ending or ineligibility(state, job.definition, worker) else [worker]

@@ -30,7 +30,9 @@ def definition_for_placement(state: ClusterState, job: Job, run: Run) -> Definit
     if run.parent:
         return own
     if keeps_own_hosts(state, job, run):
-        return replace(own, concurrency=now.concurrency)
+        # A colocation that all jobs have left has no node.
+        stays = (own.namespace, own.together_on) == (now.namespace, now.together_on)
+        return replace(own, concurrency=now.concurrency, together_on=own.together_on if stays else "")
     if now.workers and secrets_of_task(own.task):
         now = replace(now, task=own.task)  # an older worker may be able to run only the new task
     if now.order and state.level in rules.OWN_HOSTS:

@@ -19,7 +19,7 @@ from peercron.core.queries.pools.capacity import room_on
 
 def takes_any_worker(definition: Definition) -> bool:
     """Return whether the job runs on workers, and does not name them."""
-    return bool(definition.workers) and not (definition.nodes or definition.order)
+    return bool(definition.workers) and not (definition.nodes or definition.order or definition.together_on)
 
 
 def some_workers(state: ClusterState, definition: Definition, run: Run) -> list[Member]:

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.jobs import Definition
+from peercron.core.model.jobs import Definition, is_plain_standby
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.workers import Worker
@@ -61,7 +61,7 @@ def lost_after_range(state: ClusterState, run: Run) -> LostAfterRange:
     if definition.lost_after_ms is not None:
         own_ms = _within_timeout(definition, definition.lost_after_ms)
         return LostAfterRange(own_ms, own_ms)
-    if definition.mode is Mode.STANDBY:
+    if is_plain_standby(definition):
         return LostAfterRange()  # the purpose of this mode is a quick takeover
     # A timeout does not shorten the default: the attempt may have succeeded, and only its report is late.
     default_ms = _default_ms(run, definition) if state.level in rules.PATIENCE else 0
@@ -86,10 +86,12 @@ def first_lost_after_ms(run: Run, definition: Definition) -> int:
     """Return the largest value that the grant of the run's first attempt can have, on any node."""
     if definition.lost_after_ms is not None:
         return definition.lost_after_ms
-    return 0 if definition.mode in (Mode.SLICE, Mode.STANDBY) else _default_ms(run, definition)
+    return 0 if definition.mode is Mode.SLICE or is_plain_standby(definition) else _default_ms(run, definition)
 
 
 def _default_ms(run: Run, definition: Definition) -> int:
+    if definition.together_on:  # its slots would wait as long for the move of all jobs
+        return DEFAULT_MS
     distance_ms = slot_distance_ms(definition.trigger, run.job_uid)
     return min(DEFAULT_MS, distance_ms) if distance_ms >= SLOT_DISTANCE_MS_MIN else 0
 

@@ -19,7 +19,7 @@ from peercron.version import __version__
 #: Tables that change when nodes and clients come and go. Such a change alone is no reason for a backup.
 _PASSING: Final = frozenset({
     "problems", "notices", "leases", "client_leases", "schedulers",
-    "turns", "incumbents", "contests", "room_queues", "worker_queues", "awaited_workers",
+    "turns", "incumbents", "colocations", "contests", "room_queues", "worker_queues", "awaited_workers",
 })  # fmt: skip
 
 

@@ -30,6 +30,7 @@ from peercron.core.model.triggers import (
 )
 from peercron.core.names import short_name
 from peercron.core.placement import ineligibility
+from peercron.core.placement.colocations import colocation_key
 from peercron.core.placement.missing_job_classes import lacks, target_of
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.planner.joins import waiting_join_slots
@@ -430,6 +431,9 @@ def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator
             what = f"class {target}" if isinstance(job.definition.task, ClassTask) else target
             names = first_names(without) if job.definition.workers else ", ".join(without)
             yield f"{what} is missing on {names}; {again}"
+    if (name := job.definition.together_on) and (row := state.colocations.get(colocation_key(job.definition))):
+        away = f", which stands in for {name_of(state, row.home)}" * (row.member != row.home)
+        yield f'all jobs with together_on = "{name}" run on {name_of(state, row.member)}{away}'
     if job.definition.workers:
         yield _workers(job, nodes)
     elif nodes and all(nodes.values()):

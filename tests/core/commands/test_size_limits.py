@@ -97,7 +97,7 @@ CUT = {
     "SetFaults", "ReviewBackfill",
     "SetProcesses", "PairEnds", "OpenWorkerSession", "RemoveWorker", "RemoveOfflineWorkers", "WorkerReport",
     "RecordDelivery", "RecordPing", "RecordSlices", "ReportHealth", "ReportProblems", "StageSnapshot", "TakeItem",
-    "StageSuccesses", "PinRun", "ReportCode",
+    "StageSuccesses", "PinRun", "ReportCode", "MoveColocation",
 }  # fmt: skip
 
 

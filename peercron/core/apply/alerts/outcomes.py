@@ -32,6 +32,7 @@ from peercron.core.queries.flows.unfinished_flows import Cause, cause_of, is_cut
 from peercron.core.queries.flows.unrepaired_flows import is_by_hand
 from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.queries.runs.packed_runs import id_of_packed
+from peercron.core.queries.slots.admission import NOT_NOW
 from peercron.core.queries.slots.rewinds import is_of_false_future
 from peercron.core.reasons import coded, coded_again, first_code
 from peercron.core.row_copies import replace
@@ -88,8 +89,10 @@ def note_run(state: ClusterState, run: Run, entry: LedgerEntry) -> None:
     if job is None or state.level not in rules.ALERTS:
         return
     if run.state is RunState.SKIPPED and not run.done_by and state.level in rules.BACKFILLS_FOLLOW_EDITS:
-        close_problems(state, _limits_kept_again(state, job), coded("over_cancelled", run.id), is_well=False)
-        return  # an edit has taken the slot from its backfill
+        # A guard has held the work back, or an edit has taken the slot from its backfill. That ends no failure.
+        why = coded("over_started" if run.reason == NOT_NOW else "over_cancelled", run.id)
+        close_problems(state, _limits_kept_again(state, job), why, is_well=False)
+        return
     if is_one_off(job.definition) and state.level in rules.ONE_OFF_RETRIES:  # `exec` has told its user
         return
     note_end(state, job, run.id, has_succeeded=run.state is RunState.SUCCEEDED, has_failed=run.state in FAILURES)

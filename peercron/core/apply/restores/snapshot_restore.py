@@ -86,6 +86,7 @@ KEPT: Final = GROWING | frozenset({
     "results", "floors", "answers", "answer_keys", "answer_count", "answers_floor",  # Results for repeated requests.
     "changes", "change_count", "changes_bytes", "changes_floor",  # The change history of the keys; a restore clears it.
     "wellness", "lacking",  # The health history of the members, and the job classes that they lack.
+    "colocations",  # The nodes that have the files of the jobs that stay together.
     "node_code", "code_versions",  # The code that the nodes have.
     "stage", "staged", "adopted", "restored_attempts", "took_over_ms",  # The restore itself.
     "staged_successes", "lost_successes", "lost_through_ms",  # The time that the restore loses.

@@ -10,7 +10,7 @@ from peercron.core.apply.flows.results import checked_end
 from peercron.core.apply.pools.pool_queues import count_start
 from peercron.core.apply.queues.queue_item_runs import return_item_of_run
 from peercron.core.apply.runs.attempt_grants import record_step
-from peercron.core.apply.runs.runs import advance, end, settle_shard, take_turn, use_room
+from peercron.core.apply.runs.runs import advance, end, end_too_late, settle_shard, take_turn, use_room
 from peercron.core.apply.runs.shards import with_attempts_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -41,6 +41,7 @@ from peercron.core.queries.queues.calls import keep_result_ms
 from peercron.core.queries.runs.counted_shards import find_for_report
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.runs.packed_runs import is_of, pack_run
+from peercron.core.queries.slots.late_starts import why_too_late
 from peercron.core.queries.slots.lost_time import MAY_HAVE_STARTED
 from peercron.core.reasons import coded, free_text, shortened, stored
 from peercron.core.row_copies import replace
@@ -355,6 +356,8 @@ def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
         end(state, run, RunState.LOST, coded("last_attempt", lost.reason, ATTEMPTS_MAX))
     elif waits_after_loss(state, run):
         end(state, run, RunState.LOST, lost.reason)
+    elif why := why_too_late(state, state.jobs[run.job_uid], run, state.now_ms):
+        end_too_late(state, run, why)
     elif run.is_pinned_shard:
         _queue_lost_shard(state, run)
     else:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from peercron.core import rules
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.runs.colocations import return_home
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.jobs import FailBack
@@ -27,7 +28,7 @@ def remember(state: ClusterState, job: Job, member: Member) -> None:
     match job.definition.mode:
         case Mode.TURNS:
             state.turns[job.uid] = moved_back(turn_order(state, job), member.info.id)
-        case Mode.STANDBY:
+        case Mode.STANDBY if not job.definition.together_on:
             _update_incumbent(state, job, member)
         case _:
             pass
@@ -102,6 +103,8 @@ def fail_back(state: ClusterState, command: FailBack) -> Verdict:
     if uid is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_job", command.key)
     job = state.jobs[uid]
+    if job.definition.together_on and job.definition.failback is not Failback.NEVER:
+        return return_home(state, job)
     refused = _refusal(state, job)
     if refused is not None:
         return refused

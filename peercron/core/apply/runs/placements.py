@@ -7,7 +7,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.apply.pools.pool_order import earlier_run
 from peercron.core.apply.pools.pool_queues import is_missing_in_pool_queue
 from peercron.core.apply.runs.attempt_grants import held_up, is_shared
-from peercron.core.apply.runs.runs import advance, end, place, settle, shard_waits_for, start
+from peercron.core.apply.runs.runs import advance, end, end_too_late, place, settle, shard_waits_for, start
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import PlaceRun
@@ -19,6 +19,7 @@ from peercron.core.queries.locks import blocks_free_lock, must_join_lock_queue
 from peercron.core.queries.pools.capacity import awaited_members, blocks_pool
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.slots.admission import turn_has_come
+from peercron.core.queries.slots.late_starts import why_too_late
 from peercron.core.reasons import shortened
 
 
@@ -77,6 +78,10 @@ def _place(state: ClusterState, run_id: str) -> Verdict:
     if run.id not in state.unplaced:
         return refuse(state.index, Refusal.NOT_READY, "run_not_waiting", run.id, run.state.value)
     job = state.jobs[run.job_uid]
+    if not run.parent and (why := why_too_late(state, job, run, state.now_ms)):
+        end_too_late(state, run, why)
+        advance(state, run.job_uid)
+        return Done(state.index, state.last_token)
     waits_for = held_up(state, job, run)
     earlier = earlier_run(state, job, run) if state.pool_ranks and not waits_for else None
     if earlier is not None or (waits_for and blocks_pool(state, job, run)):

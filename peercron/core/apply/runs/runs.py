@@ -27,6 +27,7 @@ from itertools import islice
 from peercron.core import placement, rules
 from peercron.core.apply.alerts.failed_inputs import note_failed_item
 from peercron.core.apply.alerts.interruptions import note_next_attempt
+from peercron.core.apply.alerts.problems import note_missed_slot
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import (
     add_run,
@@ -67,7 +68,8 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import ForEach, Mode, Overlap
 from peercron.core.model.repairs import Repair
-from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
+from peercron.core.model.runs import LIVE_RUN_STATES, AttemptState, Run, RunState
+from peercron.core.model.task_kinds import NOT_NOW_EXIT_CODE, is_crontab_line
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.placement import Choice
 from peercron.core.placement.edited_jobs import keeps_own_hosts, lost_checks
@@ -96,6 +98,7 @@ from peercron.core.queries.queues.item_runs import waits_in_queue
 from peercron.core.queries.runs.lookups import find_run, live_runs
 from peercron.core.queries.runs.params import RunParams, flaw_in_command, with_params
 from peercron.core.queries.slots.admission import (
+    NOT_NOW,
     WAITS_FOR_FLOWS,
     WAITS_FOR_RESUME,
     backfill_hold,
@@ -865,6 +868,8 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
     """
     assert run.live_attempt is None, "an attempt ends before its run"
     assert outcome not in LIVE_RUN_STATES, "an outcome is final"
+    if outcome is RunState.SUCCEEDED and _is_held_back_by_guard(run):
+        outcome, reason = RunState.SKIPPED, NOT_NOW
     if run.flow and outcome is RunState.SUCCEEDED:
         flaw = flaw_of_shards(state, run)
         outcome, reason = (RunState.FAILED, flaw) if flaw else (outcome, reason_of_success(state, run, reason))
@@ -909,6 +914,23 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
         ledger.drop_oldest_deleted_jobs(state)
     if ended.flow != run.flow:
         begin_waiting_flows(state, run.job_uid)
+
+
+def end_too_late(state: ClusterState, run: Run, why: str) -> None:
+    """End a run that may no longer start; see `queries.slots.late_starts`. The caller must then call `advance`."""
+    if run.attempts:
+        end(state, run, RunState.LOST, coded("lost_too_late", run.attempts[-1].reason, why))
+    else:
+        reason = why if run.reason in ("", why) else coded("missed_waiting", why, run.reason)
+        end(state, run, RunState.MISSED, reason)
+        note_missed_slot(state, run.job_uid, run.id, reason)
+
+
+def _is_held_back_by_guard(run: Run) -> bool:
+    """Return whether a successful run is that of a crontab's line whose guard has said "not now", on each node."""
+    if run.parent or run.delivery or run.definition is None or not is_crontab_line(run.definition.task):
+        return False
+    return {each.exit_code for each in run.tries if each.state is AttemptState.SUCCEEDED} == {NOT_NOW_EXIT_CODE}
 
 
 def _mark_as_done(state: ClusterState, success: Run) -> None:

@@ -34,7 +34,7 @@ from peercron.core.queries.runs.packed_runs import (
     prefix_of,
     unpack_run,
 )
-from peercron.core.queries.slots.admission import origin_in_ledger, result_of
+from peercron.core.queries.slots.admission import NOT_NOW, origin_in_ledger, result_of
 from peercron.core.reasons import coded, stored
 from peercron.core.row_copies import replace
 
@@ -145,7 +145,7 @@ def record_run(state: ClusterState, run: Run, *, is_retried: bool = False) -> No
         ended = ended[1:]
     state.ended_runs[run.job_uid] = ended
     drop_payloads(state, run.job_uid, before[: len(before) + 1 - len(ended)])
-    if run.state is RunState.SKIPPED:
+    if run.state is RunState.SKIPPED and run.reason != NOT_NOW:
         _pass_on_success(state, run)
     elif is_retried and run.flow in ("", ALONE):
         return

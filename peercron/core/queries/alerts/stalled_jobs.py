@@ -11,8 +11,8 @@ from typing import Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind, ProblemReport
-from peercron.core.model.jobs import Job
-from peercron.core.model.policies import Mode, Overlap
+from peercron.core.model.jobs import Job, is_plain_standby
+from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
@@ -161,7 +161,7 @@ def is_running_service(state: ClusterState, job: Job) -> bool:
 
     A job whose last run succeeded before the next slot was due is no such service.
     """
-    if job.definition.mode is not Mode.STANDBY:
+    if not is_plain_standby(job.definition):
         return False
     if not any(run.state is RunState.RUNNING for run in live_runs(state, job.uid)):
         return False

@@ -21,6 +21,7 @@ _NOT_DUE: Final = frozenset(
         "partner_too_new",
         "done_by",
         "flow_dismissed",
+        "guard_not_now",
     }
 )
 _STOPPED: Final = frozenset(

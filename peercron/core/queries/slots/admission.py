@@ -27,6 +27,8 @@ from peercron.core.reasons import coded, parts_of
 WAITS_FOR_FLOWS = coded("waits_for_flows")
 WAITS_FOR_RESUME = coded("waits_for_resume")
 WAITS_FOR_REVIEW = coded("waits_for_review")
+#: The reason of a skipped run of a crontab's line; see `system.shell.guards`.
+NOT_NOW = coded("guard_not_now")
 
 
 def success_of(state: ClusterState, run: Run) -> str:

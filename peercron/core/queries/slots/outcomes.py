@@ -15,7 +15,7 @@ from peercron.core.queries.flows.jobs_of_flow import steps_behind
 from peercron.core.queries.flows.joins import is_join, outcomes_by_slot, scheduled_jobs
 from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.queries.runs.packed_runs import decided_ms_of
-from peercron.core.queries.slots.admission import done_by
+from peercron.core.queries.slots.admission import NOT_NOW, done_by
 from peercron.core.schedule.job_slots import SlotRange
 from peercron.core.schedule.pairing import rarest
 from peercron.first_use import lazy_pattern
@@ -88,7 +88,8 @@ def has_succeeded(job_uid: str, outcomes: Sequence[Outcome]) -> bool:
             return True
         if is_request and outcome.state is RunState.SKIPPED and not done_by(outcome.reason):
             continue  # `overlap` has skipped the retry, so the flow keeps its outcomes
-        well = outcome.state is RunState.SUCCEEDED or outcome.reason == NOT_NEEDED or bool(done_by(outcome.reason))
+        is_needless = outcome.reason in (NOT_NEEDED, NOT_NOW)
+        well = outcome.state is RunState.SUCCEEDED or is_needless or bool(done_by(outcome.reason))
         unwell += is_well[_uid(outcome)] - well
         is_well[_uid(outcome)] = well
     return not unwell

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
+from itertools import chain, pairwise
 
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.triggers import EveryTrigger
@@ -130,6 +130,8 @@ def _check_mode(
             yield from mode_checks.check_parallel(record, lines, ran, held, fault_times, hosts)
         case Mode.SLICE:
             yield from slice_mode_checks.check_slices(record, lines, ran, fault_times, end_s)
+        case Mode.STANDBY if definition.together_on:
+            pass  # see `_check_together`
         case Mode.STANDBY if definition.checks:
             outages = [(outage.host, outage.from_s, outage.to_s) for outage in work.outages]
             yield from mode_checks.check_checked(record, ran, fault_times, outages)
@@ -146,6 +148,13 @@ def _check_mode(
     yield from lock_queue_and_retry_checks.check_crowd(record, ran, hosts)
 
 
+def _colocated(work: ModesWork, ran: Sequence[AttemptRecord]) -> Iterator[AttemptRecord]:
+    """Yield the attempts of the jobs that stay together."""
+    for record in work.records:
+        if record.definitions[0].what.together_on:
+            yield from mode_checks.of_job(record, ran)
+
+
 def _check_together(work: ModesWork, ledgers: Ledgers, ran: Sequence[AttemptRecord]) -> Found:
     """Check the rules that concern several jobs or several client programs: order, pools, locks and queues."""
     for record in work.records:
@@ -155,6 +164,9 @@ def _check_together(work: ModesWork, ledgers: Ledgers, ran: Sequence[AttemptReco
     yield from lock_queue_and_retry_checks.check_limit("pool", jobs.POOL, chain(*pooled), jobs.POOL_SIZE)
     locked = [mode_checks.of_job(record, ran) for record in work.records if record.definitions[0].what.lock]
     yield from mode_checks.one_at_a_time(jobs.LOCK, chain(*locked))
+    colocated = sorted(_colocated(work, ran), key=lambda one: one.start_s)
+    yield from mode_checks.on_one_host(colocated)
+    work.tally["moves of colocated jobs"] += sum(one.host != later.host for one, later in pairwise(colocated))
     yield from lock_queue_and_retry_checks.check_holds(
         work.lock_programs.holds, {kind.name: kind.permits for kind in client_programs.KINDS}
     )

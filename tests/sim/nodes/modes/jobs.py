@@ -123,6 +123,23 @@ def standby(rng: random.Random, names: Names) -> list[Definition]:
     return [plain, checked]
 
 
+def colocated(rng: random.Random, names: Names) -> list[Definition]:
+    """Three jobs that stay together. With a short `lost_after`, most faults move them."""
+    shared = {
+        "mode": Mode.STANDBY,
+        "together_on": names[1],
+        "failback_after_ms": rng.choice((0, 1_000)),
+        "overlap": rng.choice((Overlap.ALLOW, Overlap.FORBID)),
+    }
+    waits_ms = rng.choice(((0,), (0, 4_000), (0, 4_000), (None,)))
+    jobs = []
+    for n, long_s in enumerate((0.5, 2.0, rng.choice((3.0, 12.0)))):
+        task = chance(0.01, long_s, fails=0.1, term_s=rng.choice((0.1, 2.0, NEVER_OF_TERM)))
+        trigger = every(rng, 2, 3, 5) if long_s < 10 else every(rng, 12, 20)
+        jobs.append(job(rng, f"colocated{n}", trigger, task, lost_after_ms=rng.choice(waits_ms), **shared))
+    return jobs
+
+
 def retried(rng: random.Random, names: Names) -> list[Definition]:
     del names
     retry = Retry(
@@ -208,4 +225,5 @@ FAMILIES: dict[str, Callable[[random.Random, Names], list[Definition]]] = {
     "chain": chain,
     "condition": condition,
     "fed": fed,
+    "colocated": colocated,
 }

@@ -136,6 +136,16 @@ def _outcome_of_contest(line: HistoryEntry, of_run: Sequence[AttemptRecord]) -> 
         yield "ran", f"{line.run_id} is {line.outcome} ({line.reason}), but it ran"
 
 
+def on_one_host(ran: Iterable[AttemptRecord]) -> Found:
+    """Check that no two of these attempts are alive on different hosts at the same time."""
+    longest: dict[str, AttemptRecord] = {}
+    for one in sorted(ran, key=lambda one: one.start_s):
+        for other in longest.values():
+            if other.host != one.host and one.start_s < other.end_s:
+                yield "two hosts", f"{other} was alive when {one} started"
+        longest[one.host] = max(longest.get(one.host, one), one, key=lambda each: each.end_s)
+
+
 def one_at_a_time(what: str, ran: Iterable[AttemptRecord]) -> Found:
     last: AttemptRecord | None = None
     for one in sorted(ran, key=lambda one: one.start_s):

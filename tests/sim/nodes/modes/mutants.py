@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from typing import Any
 from unittest.mock import patch
@@ -13,17 +13,20 @@ from peercron.core.apply.coordination import shared_state as key
 from peercron.core.apply.queues import queue_deliveries
 from peercron.core.apply.queues.queue_deliveries import settle_item
 from peercron.core.apply.runs import attempt_grants, placement_history
+from peercron.core.apply.runs import colocations as colocation_moves
 from peercron.core.apply.triggers import state_conditions as state_condition_triggers
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import SLICE_ENTRIES_PER_RECORD_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.locks import has_room
+from peercron.core.model.members import Member
 from peercron.core.model.message_queues import Item, QueueIndex
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
-from peercron.core.placement import Choice, eligibility, shard_actions
+from peercron.core.placement import Choice, colocations, eligibility, shard_actions
 from peercron.core.placement.modes import standby
 from peercron.core.placement.shard_actions import ShardActions
+from peercron.core.planner import colocations as colocation_plans
 from peercron.core.queries import locks as line
 from peercron.core.queries.attempts import retries
 from peercron.core.queries.flows import next_steps as next_flow_steps
@@ -124,6 +127,23 @@ def by_the_last(state: ClusterState, job: Any, run: Run, candidates: Any) -> Any
     return Choice(standby.in_order(state, job.definition, candidates)[-1], "the last")
 
 
+def any_node_in_an_outage(state: ClusterState, definition: Definition, run: Run) -> list[Member]:
+    """A run does not wait for the move of all jobs."""
+    return online_node(state, definition, run) or eligibility.eligible(state, definition)[:1]
+
+
+online_node = colocations.online_node
+
+
+@contextmanager
+def no_run_holds_a_colocation() -> Iterator[None]:
+    with (
+        patch.object(colocation_moves, "run_that_holds", return_value=None),
+        patch.object(colocation_plans, "run_that_holds", return_value=None),
+    ):
+        yield
+
+
 def settles_all(state: ClusterState, token: int, reason: str, *, done: bool, delay_ms: int = 0) -> None:
     del done, delay_ms
     settle_item(state, token, reason, done=True)
@@ -203,6 +223,18 @@ MUTANTS: dict[str, Mutant] = {
         scenes.all_standby_nodes_are_well,
         "no failback",
     ),
+    # jobs that stay together never run on two nodes at once
+    "one colocated job moves early": Mutant(
+        instead(colocations, "online_node", any_node_in_an_outage),
+        scenes.the_node_of_colocated_jobs_is_cut_off,
+        "two hosts",
+    ),
+    "colocated jobs move while one of them runs": Mutant(
+        no_run_holds_a_colocation,
+        scenes.colocated_jobs_run_when_their_home_returns,
+        "two hosts",
+    ),
+    # an unhealthy node gets no runs
     "unhealthy nodes get runs": Mutant(
         instead(eligibility, "health_problem", lambda *_: ""),
         scenes.the_service_of_the_active_node_breaks,

@@ -211,6 +211,34 @@ def all_standby_nodes_are_well(scene: Scene) -> None:
     scene.run(SETTLE_S + FLAPS_AT_MOST)
 
 
+def the_node_of_colocated_jobs_is_cut_off(scene: Scene) -> None:
+    """The long run outlives the cut, and the slots of the other job come due meanwhile."""
+    home = scene.followers[0]
+    keys = {"mode": Mode.STANDBY, "together_on": home.name}
+    scene.add("dump", 80, lost_after_ms=60_000, **keys)
+    scene.add("upload", trigger=EveryTrigger(4_000), **keys)
+    scene.begin_runs()
+    scene.run(12)
+    scene.cluster.note("part")
+    scene.cut(home, scene.cluster.up)
+    scene.run(45)
+    scene.cluster.network.heal()
+    scene.run(SETTLE_S)
+
+
+def colocated_jobs_run_when_their_home_returns(scene: Scene) -> None:
+    home = scene.followers[0]
+    keys = {"mode": Mode.STANDBY, "together_on": home.name, "lost_after_ms": 0, "failback_after_ms": 0}
+    scene.add("dump", 30, **keys)
+    scene.add("upload", trigger=EveryTrigger(4_000), **keys)
+    scene.cluster.note("part")
+    scene.cut(home, scene.cluster.up)
+    scene.begin_runs()
+    scene.run(10)
+    scene.cluster.network.heal()
+    scene.run(30 + SETTLE_S)
+
+
 def the_service_of_the_active_node_breaks(scene: Scene) -> None:
     check = Check("service", CommandProbe(("service", SERVICE)), interval_ms=1_000, timeout_ms=1_000, rise=2, fall=2)
     scene.add("checked", trigger=EveryTrigger(2_000), mode=Mode.STANDBY, nodes=NAMES, checks=(check,))

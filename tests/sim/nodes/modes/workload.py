@@ -36,6 +36,7 @@ CHANGES: dict[str, tuple[str, ...]] = {
     "parallel": ("pause", "run", "cancel", "cancel", "delete"),
     "slices": ("delete",),
     "standby": ("pause", "run"),
+    "colocated": ("pause", "run", "cancel", "delete"),
     "retried": ("pause", "run", "cancel"),
     "bounded": ("pause", "run", "cancel", "delete"),
     "exclusive": ("pause", "run", "cancel", "delete"),
