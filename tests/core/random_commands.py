@@ -117,7 +117,7 @@ from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, Dec
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.secrets import Ciphertext
 from peercron.core.model.slice_mode import SliceEntry, is_leaderless
-from peercron.core.model.task_kinds import NOT_NOW_EXIT_CODE, ClassTask
+from peercron.core.model.task_kinds import NOT_NOW_EXIT_CODE, ClassTask, CommandTask
 from peercron.core.model.tokens import NAMESPACE_SCOPES, Scope
 from peercron.core.model.triggers import (
     AtTrigger,
@@ -274,6 +274,7 @@ def _expire(dice: Random, state: ClusterState) -> Command:
 
 def _put(dice: Random, state: ClusterState) -> Command:
     definition, if_revision = some_definition(dice), dice.choice((None, None, None, 0, state.index))
+    definition = _as_imported(definition) if state.level >= 8 and state.index % 4 == 0 else definition
     return _with_status(PutJob(definition, if_revision, dice.choice((None, None, True, False))), state)
 
 

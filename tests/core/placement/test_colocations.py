@@ -296,7 +296,7 @@ def test_explain_names_the_node_and_its_role():
         {"mode": Mode.TURNS},
         {"together_on": "a b"},
         {"checks": (Check("up", CommandProbe(("true",))),)},
-        {"trigger": ProbeTrigger(Check("on", FileProbe("/in")), well=True)},
+        {"trigger": ProbeTrigger(Check("(on)", FileProbe("/in")), well=True)},
     ],
 )
 def test_keys_that_would_part_the_jobs_are_refused(keys):
