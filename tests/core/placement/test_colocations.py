@@ -8,7 +8,7 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import DeleteJob, FailBack, MoveColocation, PutJob
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession, SuspectSession
 from peercron.core.commands.runs import ExpireAttempt, RunJob
-from peercron.core.model.health_checks import Check, CommandProbe, FileProbe
+from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, FileProbe
 from peercron.core.model.policies import Failback, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
@@ -296,7 +296,7 @@ def test_explain_names_the_node_and_its_role():
         {"mode": Mode.TURNS},
         {"together_on": "a b"},
         {"checks": (Check("up", CommandProbe(("true",))),)},
-        {"trigger": ProbeTrigger(Check("(on)", FileProbe("/in")), well=True)},
+        {"trigger": ProbeTrigger(Check(TRIGGER_CHECK, FileProbe("/in"), rise=1, fall=1), well=True)},
     ],
 )
 def test_keys_that_would_part_the_jobs_are_refused(keys):
