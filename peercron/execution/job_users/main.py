@@ -124,10 +124,10 @@ def _groups(user: pwd.struct_passwd, connection: socket.socket) -> list[int]:
 def _receive_descriptors(connection: socket.socket) -> Descriptors | None:
     """Return the descriptors of the attempt, or None if the stand-in has been killed meanwhile. Raises LaunchError."""
     numbers = socket.recv_fds(connection, 1, len(Descriptors._fields))[1]
-    if len(numbers) != len(Descriptors._fields):
+    if len(numbers) < len(Descriptors._fields) - len(Descriptors._field_defaults):
         return None
     descriptors = Descriptors(*numbers)
-    for number in descriptors:
+    for number in numbers:
         os.set_inheritable(number, False)
     if not all(stat.S_ISFIFO(os.fstat(each).st_mode) for each in (descriptors.error, descriptors.report)):
         raise LaunchError("errors and reports must go to pipes")
