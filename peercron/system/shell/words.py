@@ -17,12 +17,12 @@ TEXT_CHARS_MAX: Final = 12_000
 #: Stands in a word for the output of a command.
 OUTPUT: Final = "${…}"
 _COMMON: Final = r"""(?P<nothing>\\\n)|(?P<quote>")|(?P<substitution>\$\(|`)"""
-_UNQUOTED: Final = lazy_pattern(
+UNQUOTED_TOKEN: Final = lazy_pattern(
     rf"""{_COMMON}|(?P<blank>[ \t]+|(?<![^\s;&|(])\#.*)|(?P<redirection>\d?[<>]+&?|&>+)
     |(?P<operator>\|\||&&|\|\s*|[;&()\n])|\\(?P<escaped>.)|'(?P<quoted>[^']*)'|(?P<plain>[A-Za-z./_-]+|[\s\S])""",
     re.VERBOSE,
 )
-_QUOTED: Final = lazy_pattern(rf"""{_COMMON}|\\(?P<escaped>[$`"\\])|(?P<plain>[^$`"\\]+|[\s\S])""")
+QUOTED_TOKEN: Final = lazy_pattern(rf"""{_COMMON}|\\(?P<escaped>[$`"\\])|(?P<plain>[^$`"\\]+|[\s\S])""")
 #: Matches the words that may stand before a program.
 _BEFORE_PROGRAM: Final = lazy_pattern(r"[!{]|if|then|elif|else|while|until|do|sudo|env|nice|time|\w+=.*", re.DOTALL)
 _TAKES_LINE: Final = lazy_pattern(r"-[a-z]*c")
@@ -66,7 +66,9 @@ def programs_in(text: str) -> Iterator[Program]:
     [('date', ['+%F']), ('tar', ['cf', 'a ${…}', '/etc'])]
     """
     levels, at = [_Level()], 0
-    while token := (_QUOTED if (level := levels[-1]).is_quoted else _UNQUOTED).match(text, at, TEXT_CHARS_MAX):
+    while token := (QUOTED_TOKEN if (level := levels[-1]).is_quoted else UNQUOTED_TOKEN).match(
+        text, at, TEXT_CHARS_MAX
+    ):
         kind = token.lastgroup or ""
         if token[0] == level.end and not level.is_quoted:
             yield from levels.pop().end_command()
