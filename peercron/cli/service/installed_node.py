@@ -39,6 +39,7 @@ class InstalledNode:
     #: The hosts of the members that the settings name.
     hosts: frozenset[str] = frozenset()
     has_mail_server: bool = False
+    name: str = ""
 
     def knows(self, addresses: Sequence[str]) -> bool:
         """Return whether root may show its credential at these addresses: hosts alone, of this node's cluster.
@@ -97,6 +98,7 @@ def installed_node() -> InstalledNode | None:
         secret=_content(secret_file) if secret_file else b"",
         hosts=frozenset(split_address(each)[0] for each in (*settings.peers, *settings.join, settings.self_address)),
         has_mail_server=bool(values["smtp"]),
+        name=values["name"] or settings.name,
     )
 
 

@@ -15,6 +15,7 @@ from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.owners import absent_teams, own_moves, pruned_owners
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec
+from peercron.previews.job_files.crontab_lines import parted_lines
 from peercron.previews.job_files.revert_preview import owners_of_deleted_jobs
 from peercron.system.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.views.name_lists import first_names
@@ -39,6 +40,7 @@ async def refuse_absent_jobs(
         if not any(key in state.job_uids for key in (spec.key, *moved.intersection(spec.moved_from)))
     }
     problems = await _failed_renames(whole, new, absent, now_ms) if new else []
+    problems = problems or await parted_lines(state, document.specs)
     if not (problems or keep):
         problems = await _twins(whole, command, new, absent) or await _left_jobs(document, command, absent)
     if problems:

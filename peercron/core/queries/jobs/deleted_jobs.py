@@ -11,7 +11,8 @@ from peercron.core.model.deleted_jobs import DeletedJob, return_key
 from peercron.core.model.jobs import Definition
 from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.model.task_kinds import ApplicationTask, ClassTask, without_script_name
+from peercron.core.model.task_kinds import ApplicationTask, ClassTask, is_crontab_line, without_script_name
+from peercron.core.names import CRONTAB_OWNER
 
 #: The owner of the jobs of `peercron.apscheduler`. In APScheduler, `add_job` after `remove_job` makes a new job.
 _APSCHEDULER: Final = "apscheduler"
@@ -40,7 +41,9 @@ def returning_job(
     deleted = state.returnable_jobs[uid]
     if is_leaderless(deleted.job.definition) and not is_leaderless(definition):
         return None  # a deletion is the only way out of that mode
-    is_same_job = is_file or has_had_task(deleted, definition, is_import=is_applied)
+    # Another line of a crontab may get the same name, because a name has nothing of the arguments.
+    is_line = is_crontab_line(definition.task) and definition.owner.startswith(CRONTAB_OWNER)
+    is_same_job = (is_file and not is_line) or has_had_task(deleted, definition, is_import=is_applied)
     if not is_same_job and state.level in rules.RETURNING_TASKS:
         return None
     return deleted if max(now_ms, state.now_ms) - deleted.deleted_ms <= RETURN_MS_MAX else None

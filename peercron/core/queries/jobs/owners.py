@@ -10,7 +10,7 @@ from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.resources import NOUNS, Resource, resource_key
-from peercron.core.model.task_kinds import without_script_name
+from peercron.core.model.task_kinds import is_crontab_line, without_script_name
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.resources import owner_of, present_resource
@@ -126,7 +126,9 @@ def own_moves(state: ClusterState, command: ApplyJobs, wanted: Mapping[str, Defi
         job, definition = _job(state, old), wanted.get(new)
         if command.is_file and job is not None and definition is not None and job.definition.owner != definition.owner:
             is_leftover = new in state.job_uids or returning_job(state, definition) is not None
-            if is_leftover or job.definition.owner not in own:
+            # The import of a crontab renames a job in the step in which it takes it over.
+            is_taken = command.take_over and is_crontab_line(definition.task)
+            if is_leftover or not (is_taken or job.definition.owner in own):
                 continue
         yield old, new
 
