@@ -128,14 +128,14 @@ def colocated(rng: random.Random, names: Names) -> list[Definition]:
     shared = {
         "mode": Mode.STANDBY,
         "together_on": names[1],
-        "failback_after_ms": rng.choice((0, 1_000)),
+        "failback_after_ms": rng.choice((0, 0, 100)),
         "overlap": rng.choice((Overlap.ALLOW, Overlap.FORBID)),
     }
-    waits_ms = rng.choice(((0,), (0, 4_000), (0, 4_000), (None,)))
+    waits_ms = rng.choice(((0,), (0,), (0, 0, 2_000), (None,)))
     jobs = []
-    for n, long_s in enumerate((0.5, 2.0, rng.choice((3.0, 12.0)))):
+    for n, (long_s, period_s) in enumerate(((0.5, 2), (2.0, 5), (6.0, 12))):
         task = chance(0.01, long_s, fails=0.1, term_s=rng.choice((0.1, 2.0, NEVER_OF_TERM)))
-        trigger = every(rng, 2, 3, 5) if long_s < 10 else every(rng, 12, 20)
+        trigger = every(rng, period_s)
         jobs.append(job(rng, f"colocated{n}", trigger, task, lost_after_ms=rng.choice(waits_ms), **shared))
     return jobs
 
