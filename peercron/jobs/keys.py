@@ -33,6 +33,7 @@ NOT_ATTRIBUTES: Final = frozenset(
         "background",
         "shared_data",
         "crontab",
+        "limits",
         "ping_reference",
         "pause",
     )

@@ -138,6 +138,8 @@ class CommandTask:
     shares_data: bool = since(8, default=False)
     #: True: `argv` or `shell` is a line of a crontab, and gets what cron gave it.
     is_of_crontab: bool = since(8, default=False)
+    #: For a line of a crontab: its umask, priority and limits, like "umask=027 nofile=512:4096". Empty: those of cron.
+    limits: str = since(8, default="")
 
 
 @tagged("http", since=1)

@@ -19,10 +19,12 @@ from peercron.execution.death_signal import DeathSignal
 from peercron.execution.guardian.protocol import decode, encode, parse_launch
 from peercron.execution.job_users.keeper import Keeper, Session
 from peercron.execution.job_users.protocol import START_S, Descriptors
+from peercron.execution.shepherd.crontab_lines import line_environment
 from peercron.execution.shepherd.environment import base_environment
 from peercron.execution.shepherd.launch_errors import LaunchError
 from peercron.execution.shepherd.users import find_user, is_among, not_named
 from peercron.system import linux
+from peercron.system.host.cron_settings import OWN_RULES, RULES_OF_CRON
 from peercron.system.host.job_users import FILE, named_users
 from peercron.system.host.pam import PamError, pam_session
 
@@ -30,8 +32,6 @@ CONNECTION: Final = 3
 _SO_PEERGROUPS: Final = 59
 #: The most that Python reads of a socket option.
 _OPTION_BYTES_MAX: Final = 1024
-#: The name is cron on Debian, and crond on RHEL. SUSE keeps the rules of its packages in /usr/lib.
-_RULES_OF_CRON: Final = ("/etc/pam.d/cron", "/etc/pam.d/crond", "/usr/lib/pam.d/cron", "/usr/lib/pam.d/crond")
 
 
 def main() -> None:
@@ -57,7 +57,11 @@ def _serve(connection: socket.socket) -> None:
     with ExitStack() as stack:
         own_limits = _limits()
         variables = stack.enter_context(_session_of(user))
-        session = Session(user, _groups(user, connection), environment_of(user, request["inherited"], variables))
+        if launch.get("crontab"):
+            environment = line_environment(launch, user, request["inherited"], variables)
+        else:
+            environment = environment_of(user, request["inherited"], variables)
+        session = Session(user, _groups(user, connection), environment)
         death_signal = DeathSignal()
         socket.send_fds(connection, [encode({})], [death_signal.write_end])
         death_signal.close_write_end()
@@ -85,7 +89,7 @@ def allowed_user(name: str, path: str = FILE) -> pwd.struct_passwd:
 
 @contextmanager
 def _session_of(user: pwd.struct_passwd) -> Iterator[dict[str, str]]:
-    rules = next(filter(os.path.exists, _RULES_OF_CRON), "/etc/pam.d/peercron")
+    rules = next(filter(os.path.exists, RULES_OF_CRON), OWN_RULES)
     with ExitStack() as stack:
         try:
             # pam_systemd moves its caller into the session's cgroup, where stopping this unit would not kill it.

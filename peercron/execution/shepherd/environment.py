@@ -3,6 +3,7 @@
 From the node's environment a command gets only PATH, the language and the time zone, so that no secret of the node
 leaks into a job. HOME, USER and LOGNAME are those of the command's user; SHELL is /bin/sh. The job's `env_file`
 overrides these variables, its `env` overrides the file, and the PEERCRON_* variables override everything else.
+A line of a crontab begins with the variables of `crontab_lines` instead of the node's.
 """
 
 from __future__ import annotations

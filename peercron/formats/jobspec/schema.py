@@ -719,6 +719,21 @@ class JobTable(Table):
             python=None,
         ),
     ] = None
+    limits: Annotated[
+        str | None,
+        Key(
+            "with `crontab`: `umask`, `priority` and the limits of limits.conf(5), each as `soft:hard` or one value, "
+            "in bytes or seconds; the host's hard limits stay the ceiling",
+            section="Task",
+            example='"umask=027 nofile=4096:8192"',
+            beside=('shell = "true"', "crontab = true"),
+            default_text="those of cron",
+            tasks=("command", "shell"),
+            within_team=True,
+            since=8,
+            python=None,
+        ),
+    ] = None
     cwd: Annotated[
         str | None,
         Key(

@@ -9,8 +9,8 @@ import os
 import shutil
 import socket
 import sys
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -36,6 +36,8 @@ class CrontabFile:
     kind: Kind
     timezone: str
     timezone_reason: str
+    #: The stored secrets that the jobs name, with their values.
+    secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     @property
     def user_is_unknown(self) -> bool:
@@ -75,12 +77,14 @@ def read_crontabs(files: Sequence[str], about: dict[str, Any]) -> list[CrontabFi
 
 
 def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int], *, is_alone: bool) -> CrontabFile:
-    """Read and convert a crontab. `about` holds the command-line options.
+    """Read and convert a crontab. `about` holds the command-line options, and may have the `owners` of all jobs.
 
     Raises ConfigError if the file cannot be read, or if its kind (user or system crontab) or its time zone cannot be
     determined.
     """
     from peercron.cli.jobs.crontab import Options, convert
+    from peercron.cli.jobs.crontab.crontab_users import user_of_copy
+    from peercron.cli.jobs.crontab.host_settings import with_settings_of_this_host, with_time_zone
     from peercron.cli.jobs.crontab.reimport import Source, host_for_all
     from peercron.system.host.timezone import HostTimezone, host_timezone
 
@@ -90,6 +94,9 @@ def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int], *, is
     given = about["user"] if is_alone or not kind.user else ""  # one option must not take the jobs of all users
     user = "" if kind.system else given or kind.user
     host = about["host"] or (host_for_all(about["workers"]) if about["on_all"] else socket.gethostname())
+    if not (kind.system or user):
+        is_here = about["host"] in (None, "", socket.gethostname())
+        user = user_of_copy(text, Source(host, "", str(path)), about.get("owners", ()), is_of_this_host=is_here)
     zone = HostTimezone(about["timezone"], "from --tz") if about["timezone"] else host_timezone(os.environ)
     options = Options(
         timezone=zone.name,
@@ -102,7 +109,13 @@ def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int], *, is
         on_all=about["on_all"],
         notify=tuple(dict.fromkeys(about["notify"])),
     )
-    return CrontabFile(file, convert(text, options, names), Source(host, user, str(path)), kind, zone.name, zone.reason)
+    report, secrets = convert(text, options, names), dict[str, str]()
+    if not about["on_all"]:  # otherwise each host gives its own settings
+        jobs, secrets = (
+            with_settings_of_this_host(report.jobs, host) if host == socket.gethostname() else (report.jobs, {})
+        )
+        report = replace(report, jobs=with_time_zone(jobs, zone.name))
+    return CrontabFile(file, report, Source(host, user, str(path)), kind, zone.name, zone.reason, secrets)
 
 
 def _read_text(file: str) -> str:
@@ -144,13 +157,9 @@ def _kind(path: Path, text: str, system: bool | None) -> Kind:
 
 
 def _has_user(name: str) -> bool:
-    try:
-        import pwd
+    from peercron.cli.jobs.crontab.host_settings import account_of
 
-        pwd.getpwnam(name)
-    except (KeyError, ImportError):  # ImportError: on Windows
-        return False
-    return True
+    return account_of(name) is not None
 
 
 def _program_finder(text: str) -> Callable[[str], bool]:

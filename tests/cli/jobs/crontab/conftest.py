@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from peercron.cli.jobs.crontab import pam_settings
+from peercron.system.host import pam_files
 
 
 @pytest.fixture(autouse=True)
 def etc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Return the folder that stands for /etc with the settings of PAM. It does not exist yet."""
-    monkeypatch.setattr(pam_settings, "ETC", tmp_path / "settings")
-    return tmp_path / "settings"
+    monkeypatch.setattr(pam_files, "ROOT", str(tmp_path / "host"))
+    return tmp_path / "host/etc"

@@ -6,15 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from peercron.cli.jobs.crontab import pam_settings
 from tests.cli.conftest import Shell
 
 
 @pytest.fixture
-def tab(tmp_path: Path, etc: Path) -> str:
-    (etc / "security/limits.d").mkdir(parents=True)
-    (etc / "environment").write_text('PATH=/bin\n#OLD=1\nexport PROXY="http://u:secret@p"\nOWN=1\n')
-    (etc / "security/limits.d/db.conf").write_text("ann soft nofile 9000\nbob - nproc 5\n* - maxlogins 1\n")
+def tab(tmp_path: Path) -> str:
     (tmp_path / "tab").write_text("OWN=2\n@daily sudo backup\n")
     return str(tmp_path / "tab")
 
@@ -25,10 +21,9 @@ def as_service(shell: Shell, monkeypatch: pytest.MonkeyPatch, *named: str) -> No
 
 
 @pytest.mark.parametrize("command", [("check",), ("import",)])
-def test_an_import_names_what_cron_gave_and_the_option_that_gives_it(shell, monkeypatch, tab, etc, command) -> None:
+def test_an_import_names_the_option_that_allows_the_user(shell, monkeypatch, tab, command) -> None:
     as_service(shell, monkeypatch)
     notes = shell("crontab", *command, "--user", "ann", tab).stderr
-    assert f"what cron gives them: PROXY of {etc}/environment; nofile of {etc}/security/limits.d/db.conf\n" in notes
     assert notes.endswith("sudo peercron service install --job-users ann\n")
 
 
@@ -36,18 +31,8 @@ def test_the_command_keeps_the_users_that_are_named_and_a_named_user_lacks_nothi
     as_service(shell, monkeypatch, "root", "ann")
     shell.ok("channel", "set", "ops", "mail", "ops@example.org")
     assert shell("crontab", "import", "--apply", "--user", "ann", "--notify", "ops", tab).stderr == ""
-    notes = shell("crontab", "import", "--dry-run", tab).stderr
-    assert notes.endswith("--job-users root,ann,peercron\n")
-
-
-@pytest.mark.parametrize(
-    ("domain", "covers"),
-    [("root", True), ("*", False), ("@root", False), (":0", True), ("1000:", False), ("0:5", True), ("@:0", True)],
-)
-def test_limits_cover_root_as_on_debian(etc: Path, domain: str, covers: bool) -> None:
-    (etc / "security").mkdir(parents=True)
-    (etc / "security/limits.conf").write_text(f"{domain} soft core 0\n")
-    assert bool(pam_settings.limits("root")) is covers
+    notes = shell("crontab", "import", "--dry-run", "--user", "bob", tab).stderr
+    assert notes.endswith("--job-users root,ann,bob\n")
 
 
 @pytest.mark.parametrize(
