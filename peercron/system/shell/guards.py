@@ -26,7 +26,7 @@ from peercron.system.shell.grammar import Command, Pipeline, Unreadable, Word, p
 from peercron.system.shell.words import OUTPUT, SH_LIKE
 
 #: A longer line stays as it is, because a node must not pause for long. Debian's cron takes 998 bytes.
-LINE_CHARS_MAX: Final = 2000
+LINE_CHARS_MAX: Final = 1200
 #: Limits how many shells deep a guard is found, as in `flock lock sh -c '…'`.
 SHELLS_MAX: Final = 3
 _CACHED_LINES_MAX: Final = 1024
