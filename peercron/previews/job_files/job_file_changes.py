@@ -22,6 +22,7 @@ from peercron.formats.jobspec.parse import JobsDocument, JobSpec
 from peercron.formats.jobspec.render import render_job
 from peercron.formats.jobspec.statuses import render_status
 from peercron.previews.authors import Author
+from peercron.previews.colocated_jobs import parted_job
 from peercron.previews.job_files.job_file_resources import PlannedResources
 from peercron.previews.job_files.revert_preview import deletion, notes_on_file_job
 from peercron.previews.job_preview import PREVIEWS_MAX, preview
@@ -40,6 +41,11 @@ async def refuse_unworkable_jobs(author: Author, state: ClusterState, document: 
             found.setdefault(each.message, Problem(f"jobs[{number}].{each.path}", each.message))
     if found:
         raise ConfigError(found.values())
+    keys = {key for spec in document.specs for key in (spec.key, *spec.moved_from)}
+    definitions = [spec.definition for spec in document.specs]
+    owners = {each.owner for each in definitions} - {""}
+    if parted := await parted_job(state, definitions, lambda job: job.key in keys or job.definition.owner in owners):
+        raise ConfigError([Problem(f"jobs[{parted[0]}].{parted[1].path}", parted[1].message)])
 
 
 async def job_changes(

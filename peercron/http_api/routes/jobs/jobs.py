@@ -67,6 +67,7 @@ from peercron.http_api.routes.monitoring.status import end_of_pause
 from peercron.http_api.writes.commit import commit, earlier_result
 from peercron.node.history.merged_runs import merged_ledger, merged_runs
 from peercron.overview.jobs.next_slots import next_slot_of
+from peercron.previews.colocated_jobs import parted_job
 from peercron.previews.job_files.revert_preview import note_on_return, notes_on_dropped_keys
 from peercron.previews.job_preview import notes_on_edit, preview
 from peercron.previews.unworkable_jobs import problems_of_job
@@ -322,15 +323,17 @@ async def _put_job(
 async def refuse_unworkable_job(request: web.Request, spec: JobSpec, replaced_key: str, path: str = "") -> None:
     """Raise ConfigError if the job cannot work in this cluster. `path` stands before the key of each problem."""
 
-    def problems() -> list[Problem]:
+    async def problems() -> list[Problem]:
         state, now_ms = visible_node(request).state, request.app[CLOCK].wall_ms()
-        found = problems_of_job(state, spec, find(state, replaced_key), node_of(request).status(), now_ms)
+        found = [*problems_of_job(state, spec, find(state, replaced_key), node_of(request).status(), now_ms)]
+        if parted := await parted_job(state, [spec.definition], lambda job: job.key == replaced_key):
+            found.append(parted[1])
         return [Problem(path + each.path, each.message) for each in found]
 
-    if not problems():
+    if not await problems():
         return
     state = await fresh_state(request)  # another node may have created the pool just now
-    if await earlier_result(request) is None and (found := problems()):
+    if await earlier_result(request) is None and (found := await problems()):
         rights = rights_for_plan(rights_of(request), [spec.definition.namespace])
         authorize_definition(request, state, rights, spec.definition)  # a team must not learn what others have
         raise ConfigError(found)
