@@ -21,7 +21,14 @@ from urllib.parse import quote
 from peercron.clock import Clock
 from peercron.core.limits import PROCESSES_MAX_MAX
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import WAIT_OF_OLD_IMPORTS, Background, ClassTask, CommandTask, is_valid_script_name
+from peercron.core.model.task_kinds import (
+    NOT_NOW_EXIT_CODE,
+    WAIT_OF_OLD_IMPORTS,
+    Background,
+    ClassTask,
+    CommandTask,
+    is_valid_script_name,
+)
 from peercron.execution import reasons
 from peercron.execution.constants import CONTAINER_PROCESSES_MAX, LINE_BYTES_MAX, MEASURE_WAIT_S, PROCESSES_MAX
 from peercron.execution.guardian.protocol import Holds, Launch, encode
@@ -31,6 +38,7 @@ from peercron.execution.job_classes.process_pool import ClassProcessPool
 from peercron.execution.secrets.launch_references import add_references
 from peercron.execution.stopped_calls import one_run_mark
 from peercron.first_use import dataclass
+from peercron.system.shell.guards import flock_takes_exit_code, with_guards
 from peercron.system.shell.inner_shells import flaw_of_inner_shells
 from peercron.system.shell.redirections import BASH, misreads_redirection
 
@@ -336,8 +344,6 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
         launch["script_name"] = _name_of_copy(command.script_name, spec.job_key)
     if command.background is Background.KILL:
         launch["kills_background"] = True
-    if command.is_of_crontab:
-        launch["crontab"] = True
     if _needs_bash_as_shell(command):
         launch["variables"]["SHELL"] = BASH
     if command.container is not None:
@@ -351,7 +357,22 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
         launch["success_codes"] = list(spec.success_codes)
     if spec.results is not None:
         launch["results"] = spec.results
+    if command.is_of_crontab:
+        launch["crontab"] = True
+        _add_guards(launch)
     return launch
+
+
+def _add_guards(launch: Launch) -> None:
+    """Let the command end well if a guard says "not now". The cluster tells that from a success by the exit code."""
+    argv = launch["argv"] or ["/bin/sh", "-c", launch["shell"]]
+    if (guarded := with_guards(argv, changes_flock=flock_takes_exit_code())) == argv:
+        return
+    launch["success_codes"] = [*launch.get("success_codes", ()), NOT_NOW_EXIT_CODE]
+    if launch["argv"]:
+        launch["argv"] = guarded
+    else:
+        launch["shell"] = guarded[-1]
 
 
 def _needs_bash_as_shell(command: CommandTask) -> bool:

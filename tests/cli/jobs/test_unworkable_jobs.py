@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from peercron import ConfigError, SyncClient
 from peercron.core.commands.jobs import PutJob
 from peercron.core.model.policies import Notify
 from tests.cli.conftest import Shell
@@ -68,3 +69,20 @@ def test_a_rollback_to_a_deleted_pool_is_refused(shell: Shell) -> None:
         shell.ok("apply", "-f", "-", stdin=text)
     shell.ok("pool", "rm", "db")
     assert "there is no pool db" in shell("job", "rollback", "a", "1", "--yes").stderr
+
+
+TOGETHER = '[defaults]\ntogether_on = "n1"\n' + JOB + 'nodes = ["n1"]\n' + JOB.replace('"a"', '"b"')
+
+
+@pytest.mark.parametrize("keys", ['nodes = ["n2"]', 'workers = ["web"]'])
+def test_jobs_without_a_common_node_cannot_stay_together(shell: Shell, keys: str) -> None:
+    result = shell("apply", "-f", "-", stdin=TOGETHER + keys)
+    assert (result.exit_code, shell.node.state.jobs) == (2, {})
+    assert "together_on: no node suits both this job and the others with this value, such as a" in result.stderr
+
+
+def test_a_file_moves_all_its_jobs_to_other_nodes_at_once_but_an_edit_does_not_part_them(shell: Shell) -> None:
+    shell.ok("apply", "-f", "-", stdin=TOGETHER + 'nodes = ["n1"]')
+    shell.ok("apply", "-f", "-", stdin=(TOGETHER + 'nodes = ["n1"]').replace('["n1"]', '["n2"]'))
+    with SyncClient(shell.url) as client, pytest.raises(ConfigError, match="no node suits"):
+        client.jobs.put({"name": "c", "shell": "x", "together_on": "n1", "nodes": ["n1"]})
