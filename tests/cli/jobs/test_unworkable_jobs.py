@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from peercron import ConfigError, SyncClient
+from peercron import SyncClient
 from peercron.core.commands.jobs import PutJob
 from peercron.core.model.policies import Notify
+from peercron.errors import PeercronError
 from tests.cli.conftest import Shell
 from tests.core.builders import definition
 
@@ -84,5 +85,5 @@ def test_jobs_without_a_common_node_cannot_stay_together(shell: Shell, keys: str
 def test_a_file_moves_all_its_jobs_to_other_nodes_at_once_but_an_edit_does_not_part_them(shell: Shell) -> None:
     shell.ok("apply", "-f", "-", stdin=TOGETHER + 'nodes = ["n1"]')
     shell.ok("apply", "-f", "-", stdin=(TOGETHER + 'nodes = ["n1"]').replace('["n1"]', '["n2"]'))
-    with SyncClient(shell.url) as client, pytest.raises(ConfigError, match="no node suits"):
+    with SyncClient(shell.url) as client, pytest.raises(PeercronError, match="no node suits"):
         client.jobs.put({"name": "c", "shell": "x", "together_on": "n1", "nodes": ["n1"]})
