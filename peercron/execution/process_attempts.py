@@ -358,7 +358,7 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
     if spec.results is not None:
         launch["results"] = spec.results
     if command.is_of_crontab:
-        launch["crontab"] = True
+        launch["crontab"], launch["limits"] = True, command.limits
         _add_guards(launch)
     return launch
 

@@ -90,6 +90,8 @@ class Launch(TypedDict):
     kills_background: NotRequired[bool]
     #: True: the command is a line of a crontab.
     crontab: NotRequired[bool]
+    #: Its `limits`; see `core.model.task_kinds.CommandTask`.
+    limits: NotRequired[str]
     #: The results of earlier steps, as a JSON object. Missing: the attempt is not a step of a flow, so its own result
     #: is not kept.
     results: NotRequired[str]
@@ -186,6 +188,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "background": bool,
     "kills_background": bool,
     "crontab": bool,
+    "limits": str,
     "results": str,
     "lost_after_s": (int, float),
     "attempt": dict,

@@ -20,6 +20,7 @@ from peercron.execution.containers.watch import ContainerWatch
 from peercron.execution.cpu_time_slice import DEFAULT_NS, set_time_slice
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.job_users.stand_in import KeeperLink
+from peercron.execution.shepherd.crontab_lines import line_environment, set_limits
 from peercron.execution.shepherd.environment import base_environment, inherited_variables, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.launch_errors import NOT_FOUND, NOT_STARTED, LaunchError
@@ -119,6 +120,8 @@ def execute(launch: Launch, environment: dict[str, str], parent: int) -> NoRetur
     change_directory("" if launch["worker"] else launch["cwd"], environment["HOME"])
     _restore_signals()
     argv = program_of(launch)
+    if launch.get("crontab"):
+        set_limits(launch)
     try:
         os.execvpe(argv[0], argv, environment)  # noqa: S606 - a shell only if the job asks for one
     except (OSError, ValueError) as error:
@@ -145,8 +148,12 @@ def command_environment(launch: Launch, mark: str) -> dict[str, str]:
     # A class process can start before it has an attempt. So it gets the variables in the job's `env` later, with the
     # attempt.
     entries = {} if launch["worker"] else resolve(launch["env"], os.environ)
-    base = base_environment(_inherited_by(launch), find_user(launch["user"]))
-    return {**base, **script_variables(launch), **entries, **launch["variables"], MARK_VARIABLE: mark}
+    return {**_base_of(launch), **script_variables(launch), **entries, **launch["variables"], MARK_VARIABLE: mark}
+
+
+def _base_of(launch: Launch) -> dict[str, str]:
+    inherited, user = _inherited_by(launch), find_user(launch["user"])
+    return line_environment(launch, user, inherited, {}) if launch.get("crontab") else base_environment(inherited, user)
 
 
 def _inherited_by(launch: Launch) -> dict[str, str]:
@@ -170,7 +177,7 @@ def explain_exit(launch: Launch, status: int | None, base: Mapping[str, str] | N
     if os.WEXITSTATUS(status) not in {NOT_STARTED, NOT_FOUND}:
         return ""
     try:
-        environment = dict(base or base_environment(inherited_from_node(), find_user(launch["user"])))
+        environment = dict(base or _base_of(launch))
     except LaunchError:
         return ""
     environment |= {name: value for name, source, value in launch["env"] if source == "literal"}

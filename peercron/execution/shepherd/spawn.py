@@ -33,6 +33,8 @@ def can_spawn(launch: Launch) -> bool:
     """Return whether the command can start with posix_spawn, which allows no setup in the new process."""
     if "script" in launch and not launch["argv"]:
         return False  # the new process must put the script into its memory
+    if launch.get("crontab"):
+        return False  # the new process must take the umask and the limits of cron
     return not (launch["worker"] or launch["held"] or launch["user"] or launch.get("memory") or "container" in launch)
 
 

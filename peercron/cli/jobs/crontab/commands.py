@@ -184,9 +184,12 @@ def import_(
     **about: Any,
 ) -> int:
     """Print crontabs as a jobs.toml, or apply their jobs. Notes on their lines go to stderr."""
+    from peercron.cli.jobs.commands import all_jobs
     from peercron.cli.jobs.crontab.apply import Import
 
-    options, crontabs = options_of(), _read(files, about)
+    options = options_of()
+    owners = {row.get("owner", "") for row in all_jobs(options)} if apply_jobs or dry_run else ()
+    crontabs = _read(files, about | {"owners": owners})
     if owner and len(crontabs) > 1:
         raise ConfigError([Problem("--owner", "marks the jobs of one file; leave it out, or import each file alone")])
     for each in crontabs:

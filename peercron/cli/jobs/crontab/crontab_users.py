@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from peercron.cli.jobs.crontab.kinds import _SPOOLS
+from peercron.cli.jobs.crontab.kinds import SPOOLS
 from peercron.system.host.pam_files import bytes_of, files_in
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ def _installed() -> Iterator[tuple[str, str]]:
     """Yield the crontabs that this process may read, each after its user."""
     if os.name != "posix":
         return
-    for path in (path for spool in _SPOOLS for path in files_in("/" + "/".join(spool))):
+    for path in (path for spool in SPOOLS for path in files_in("/" + "/".join(spool))):
         yield os.path.basename(path), bytes_of(path).decode(errors="replace")
     if os.getuid() != 0:
         import pwd

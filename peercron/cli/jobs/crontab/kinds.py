@@ -16,7 +16,7 @@ from pathlib import PurePath
 from peercron.cli.jobs.crontab.entries import FLAGS, PROGRAMS, USERS, Entry, read_lines
 
 #: The folders for user crontabs on Debian, SUSE, Red Hat, BSD and Alpine. Each file is named after its user.
-_SPOOLS = (
+SPOOLS = (
     ("var", "spool", "cron", "crontabs"),
     ("var", "spool", "cron", "tabs"),
     ("var", "spool", "cron"),
@@ -70,7 +70,7 @@ def kind_of_path(path: PurePath) -> Kind | None:
     if folders[-1:] == ("cron.d",) or (folders[-1:] == ("etc",) and name == "crontab"):
         in_place = folders == (("etc",) if name == "crontab" else ("etc", "cron.d"))
         return Kind(system=True, reason=f"{path} is a crontab of the system", in_place=in_place)
-    for spool in _SPOOLS:
+    for spool in SPOOLS:
         if folders[-len(spool) :] == spool:
             return Kind(False, f"{path} is the crontab of {name}", user=name, in_place=folders == spool)
     return None

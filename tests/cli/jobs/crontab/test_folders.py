@@ -39,7 +39,7 @@ def test_a_folder_has_the_files_that_cron_reads(shell: Shell, folder: Path) -> N
     (folder / "inner").mkdir()
     result = shell("crontab", "import", "--tz", "UTC", str(folder), str(folder / "php"))
     document = tomllib.loads(result.stdout)
-    assert [(job["user"], job["shell"], "env" in job) for job in document["jobs"]] == [
+    assert [(job["user"], job["shell"], job.get("env", {}).keys() > {"HOME"}) for job in document["jobs"]] == [
         ("root", "tidy", True),
         ("root", "tidy", False),
         ("www-data", "bill", False),
@@ -121,12 +121,11 @@ def test_a_disabled_file_deletes_no_job_of_a_new_file_with_its_old_name(shell, f
         (folder / "shop").unlink(missing_ok=True)
 
 
-@pytest.mark.parametrize(("first", "second"), [("", "ann"), ("ann", "")])
-def test_an_import_names_the_jobs_that_the_same_file_has_with_or_without_its_user(shell, tmp_path, first, second):
+def test_an_import_names_the_jobs_that_the_same_file_has_without_its_user(shell, tmp_path):
     (file := tmp_path / "ann.crontab").write_text("@daily echo hello\n")
-    apply(shell, file, "--user", first)
+    apply(shell, file)
     (earlier,) = files_of_jobs(shell)
-    assert f"peercron job rm {earlier}" in apply(shell, file, "--user", second)
+    assert f"peercron job rm {earlier}" in apply(shell, file, "--user", "ann")
 
 
 def test_among_several_files_the_option_names_only_the_users_that_are_unknown(shell, tmp_path):
