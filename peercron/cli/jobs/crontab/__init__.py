@@ -2,7 +2,7 @@ r"""Converts crontabs to jobs. Parses them like Debian's cron(8), and reports wh
 
 >>> report = convert("MAILTO=ops\n*/5 * * * * beat %hello\n", Options(timezone="UTC"))
 >>> [(line.number, line.result.value) for line in report.lines]
-[(1, 'environment'), (2, 'differs')]
+[(1, 'environment'), (2, 'imported')]
 """
 
 from __future__ import annotations

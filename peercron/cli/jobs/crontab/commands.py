@@ -15,6 +15,9 @@ from peercron.errors import ConfigError, Problem
 from peercron.units import counted
 
 if TYPE_CHECKING:
+    from peercron.cli.jobs.crontab.apply import Matched
+    from peercron.cli.jobs.crontab.cluster_facts import ClusterFacts
+    from peercron.cli.jobs.crontab.old_hosts import Placement
     from peercron.cli.jobs.crontab.read import CrontabFile
 
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -128,7 +131,12 @@ def check(files: tuple[str, ...], explain: bool, **about: Any) -> int:
 
     Changes nothing. Exit code 1 if a line cannot be converted.
     """
-    options, crontabs = options_of(), _read(files, about)
+    from peercron.cli.jobs.crontab.apply import match_lines
+    from peercron.cli.jobs.crontab.cluster_facts import ask_cluster_if_any
+
+    options, placement = options_of(), _placement(about)
+    facts = ask_cluster_if_any(options, placement.workers)
+    crontabs = _read(files, about | {"owners": facts.owners})
     jobs = [job for each in crontabs for job in each.report.jobs]
     cannot = sum(each.report.cannot for each in crontabs)
     if not options.for_people:
@@ -143,6 +151,8 @@ def check(files: tuple[str, ...], explain: bool, **about: Any) -> int:
         for warning in _warnings(each):
             print_message(options, warning)
     _print_notes_on_users(crontabs)
+    if where := match_lines({each.source.owner: each for each in crontabs}, placement, facts).where:
+        print_message(options, where)
     print_message(options, f"{counted(len(jobs), 'job')}; {counted(cannot, 'line')} cannot be converted")
     return FAILED if cannot else OK
 
@@ -184,12 +194,12 @@ def import_(
     **about: Any,
 ) -> int:
     """Print crontabs as a jobs.toml, or apply their jobs. Notes on their lines go to stderr."""
-    from peercron.cli.jobs.commands import all_jobs
-    from peercron.cli.jobs.crontab.apply import Import
+    from peercron.cli.jobs.crontab.apply import Import, match_lines, refuse_older_nodes
+    from peercron.cli.jobs.crontab.cluster_facts import ask_cluster, ask_cluster_if_any
 
-    options = options_of()
-    owners = {row.get("owner", "") for row in all_jobs(options)} if apply_jobs or dry_run else ()
-    crontabs = _read(files, about | {"owners": owners})
+    options, placement = options_of(), _placement(about)
+    facts = (ask_cluster if apply_jobs or dry_run else ask_cluster_if_any)(options, placement.workers)
+    crontabs = _read(files, about | {"owners": facts.owners})
     if owner and len(crontabs) > 1:
         raise ConfigError([Problem("--owner", "marks the jobs of one file; leave it out, or import each file alone")])
     for each in crontabs:
@@ -203,48 +213,72 @@ def import_(
             f"peercron: {counted(cannot, 'line')} cannot be converted; correct the file, or add --skip", err=True
         )
         return FAILED
-    by_owner = {owner or each.source.owner: each for each in crontabs}
+    matched = match_lines({owner or each.source.owner: each for each in crontabs}, placement, facts)
     if apply_jobs or dry_run:
+        refuse_older_nodes(facts, has_workers=bool(placement.workers))
         title = files[0] if len(files) == 1 else counted(len(crontabs), "file")
-        task = Import(options, by_owner, title, host_is_given=about["host"] is not None, paused=paused)
+        task = Import(options, facts, matched, title, host_is_given=about["host"] is not None, paused=paused)
         task.run(dry_run=dry_run, prune=prune, yes=yes)
     else:
+        _print_document(matched, facts, paused=paused)
         _print_notes_on_users(crontabs)
-        _print_document(by_owner, paused=paused)
     return OK
 
 
 def _read(files: Sequence[str], about: dict[str, Any]) -> list[CrontabFile]:
     from peercron.cli.jobs.crontab.folders import crontab_paths
-    from peercron.cli.jobs.crontab.old_hosts import as_node_name, kept_together
     from peercron.cli.jobs.crontab.read import read_crontabs
 
-    if about["any_node"] and about["on_all"]:
-        raise ConfigError([Problem("--any-node", "cannot be combined with --on-all; leave out one of them")])
     if click.get_current_context().get_parameter_source("namespace") is click.core.ParameterSource.DEFAULT:
         about = about | {"namespace": ""}
     crontabs = read_crontabs(crontab_paths(files, lambda message: print_line(message, err=True)), about)
-    if about["any_node"] or about["on_all"] or len(set(about["nodes"])) == 1:
-        return crontabs
-    return [kept_together(each, as_node_name(each.source.host)) for each in crontabs]
+    for each in crontabs if not about["timezone"] else ():
+        _refuse_ignored_zone(each)
+    return crontabs
 
 
-def _print_document(crontabs: dict[str, CrontabFile], *, paused: bool) -> None:
-    """Print the jobs of crontabs, which are given by their owner. With several owners, each job names its own."""
-    from peercron.cli.jobs.crontab.older_names import jobs_to_print
+def _refuse_ignored_zone(crontab_file: CrontabFile) -> None:
+    """Raise ConfigError if CRON_TZ would move the lines to other times than those at which cron has started them."""
+    from peercron.system.host.pam_files import bytes_of
+
+    zones = sorted({job.get("timezone", "UTC") for job in crontab_file.report.jobs} - {crontab_file.timezone})
+    if zones and crontab_file.is_of_this_host and bytes_of("/etc/default/cron"):
+        own = crontab_file.timezone
+        fact = f"this host has Debian's cron, which ignores CRON_TZ={zones[0]} and starts the lines in {own}"
+        mend = f"to keep these times, remove the setting; to let it count from now on, add --tz {own}"
+        raise ConfigError([Problem(crontab_file.file, f"{fact}; {mend}")])
+
+
+def _placement(about: dict[str, Any]) -> Placement:
+    from peercron.cli.jobs.crontab.old_hosts import Placement
+
+    if about["any_node"] and about["on_all"]:
+        raise ConfigError([Problem("--any-node", "cannot be combined with --on-all; leave out one of them")])
+    nodes, workers = (tuple(dict.fromkeys(about[key])) for key in ("nodes", "workers"))
+    return Placement(nodes, workers, on_all=about["on_all"], any_node=about["any_node"])
+
+
+def _print_document(matched: Matched, facts: ClusterFacts, *, paused: bool) -> None:
+    """Print the jobs of crontabs. With several owners, each job names its own."""
+    from peercron.cli.jobs.crontab.apply import line_names
+    from peercron.cli.jobs.crontab.renames import with_new_names
     from peercron.formats.jobspec.jobs_toml import to_toml
 
-    options, head = options_of(), {"owner": next(iter(crontabs))} if len(crontabs) == 1 else {}
+    options = options_of()
+    head = {"owner": next(iter(matched.adoptions))} if len(matched.adoptions) == 1 else {}
     jobs = [
         job | ({} if head else {"owner": owner}) | ({"paused": True} if paused else {})
-        for owner, of_owner in jobs_to_print(options, crontabs).items()
-        for job in of_owner
+        for owner, adoption in matched.adoptions.items()
+        for job in adoption.jobs
     ]
+    jobs = with_new_names(jobs, line_names(matched.adoptions), facts)
+    if matched.where:
+        print_line(matched.where, err=True)
     document = {"version": 1, **head, "jobs": jobs}
     if options.output in ("table", "wide"):
         click.echo(to_toml(document).encode(), nl=False)
     elif options.output == "name":
-        print_rows(options, [{"owner": owner} for owner in crontabs], (), name="owner")
+        print_rows(options, [{"owner": owner} for owner in matched.adoptions], (), name="owner")
     else:
         print_record(options, document, ())
 

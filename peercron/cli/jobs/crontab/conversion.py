@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from hashlib import blake2b
+from pathlib import PurePath
 from typing import Any
 
-from peercron.cli.jobs.crontab.entries import Entry, InvalidLine, Setting, empty_windows_lines, header_lines, read_lines
-from peercron.cli.jobs.crontab.job_names import plain_slug, slugs
+from peercron.cli.jobs.crontab.descriptions import description_above
+from peercron.cli.jobs.crontab.entries import (
+    Entry,
+    InvalidLine,
+    Setting,
+    empty_windows_lines,
+    header_lines,
+    read_lines,
+    split_lines,
+)
+from peercron.cli.jobs.crontab.job_names import name_of, old_digits
 from peercron.cli.jobs.crontab.schedules import read_schedule
-from peercron.cli.jobs.crontab.tasks import CommandText, command_of
+from peercron.cli.jobs.crontab.tasks import DEFAULT_SHELL, CommandText, command_of
 from peercron.core.schedule.slots import unknown_zone
 from peercron.core.schedule.zones import zone_named
 from peercron.errors import ConfigError
@@ -23,8 +32,6 @@ LATE_START_MAX = "5m"
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 #: A reference to a variable. Unlike a shell, cron does not replace it in a setting.
 _REFERENCE = re.compile(r"\$\{?\w+\}?")
-#: Settings that some versions of cron know. They are not converted.
-_UNSUPPORTED_SETTINGS = ("CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING", "RANDOM_DELAY", "START_HOURS_RANGE")
 
 
 class Result(StrEnum):
@@ -81,8 +88,8 @@ class Report:
     empty_windows_lines: tuple[int, ...] = ()
     #: Number of lines that Debian's `crontab` wrote at the start of the file. `crontab -l` leaves them out.
     header_lines: int = 0
-    #: Name of a job -> the other name that releases up to 0.6.0 gave the job of the same line.
-    older_names: Mapping[str, str] = field(default_factory=dict)
+    #: Name of a job -> the digits in the name that releases up to 0.7.0 gave the job of the same line.
+    old_digits: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def cannot(self) -> int:
@@ -100,16 +107,14 @@ def convert(text: str, options: Options, names: dict[str, int] | None = None) ->
 
     The crontabs of one import share the counts in `names`, so that equal lines in two of them get different names.
     """
-    read = list(read_lines(text, system=options.system))
-    commands = [line.command.strip() for line in read if isinstance(line, Entry)]
-    converter = _Converter(options, slugs(commands), names={} if names is None else names)
-    lines = [converter.convert_line(line) for line in read]
+    converter = _Converter(options, split_lines(text), names={} if names is None else names)
+    lines = [converter.convert_line(line) for line in read_lines(text, system=options.system)]
     if text and text[-1] not in "\r\n" and lines and lines[-1].number == text.count("\n") + 1:
         note = "the last line has no line end: Debian's cron refuses such a file"
         result = Result.DIFFERS if lines[-1].result is Result.IMPORTED else lines[-1].result
         lines[-1] = replace(lines[-1], result=result, notes=(*lines[-1].notes, note), refused=True)
     empty = tuple(empty_windows_lines(text))
-    return Report(tuple(lines), tuple(converter.jobs), empty, header_lines(text), converter.older_names)
+    return Report(tuple(lines), tuple(converter.jobs), empty, header_lines(text), converter.old_digits)
 
 
 @dataclass(slots=True)
@@ -117,8 +122,8 @@ class _Converter:
     """Converts lines in order. Remembers the settings, because they apply to all lines below them."""
 
     options: Options
-    #: Command -> the beginning of its job's name.
-    slugs: Mapping[str, str]
+    #: All lines of the crontab, with its comments.
+    texts: Sequence[str]
     env: dict[str, str] = field(default_factory=dict)
     #: The value of CRON_TZ, which applies to the lines below it.
     timezone: str = ""
@@ -128,7 +133,7 @@ class _Converter:
     #: Job name -> how often it was generated so far. Duplicates get a suffix such as "-2".
     names: dict[str, int] = field(default_factory=dict)
     jobs: list[dict[str, Any]] = field(default_factory=list)
-    older_names: dict[str, str] = field(default_factory=dict)
+    old_digits: dict[str, str] = field(default_factory=dict)
 
     def convert_line(self, line: Setting | Entry | InvalidLine) -> Line:
         match line:
@@ -151,12 +156,12 @@ class _Converter:
             return self._set_timezone(setting)
         if name == "LOGNAME":
             notes = ["the setting has no effect, as under cron: LOGNAME is always the user of the job"]
-        elif name in _UNSUPPORTED_SETTINGS:
-            notes = [f"{name} is not supported" + ('; use jitter = "…" instead' if name == "RANDOM_DELAY" else "")]
         elif _VARIABLE.fullmatch(name) is None or name.startswith("PEERCRON_"):
             return _cannot(number, f"a job cannot have a variable with the name {name!r}")
         else:
             self.env[name] = value
+        if name == "RANDOM_DELAY":
+            notes.append('the jobs start without a delay, as under Debian\'s cron; a jobs.toml has jitter = "…"')
         if name == "TZ" and value != (zone := self.timezone or self.options.timezone):
             notes.append(f"only the commands see TZ, as under cron; the schedules are in {zone}")
         return Line(number, Result.ENVIRONMENT, notes=tuple(notes), refused=setting.bare)
@@ -166,7 +171,7 @@ class _Converter:
         self.wrong_timezone = setting.number if is_unknown else 0
         if is_unknown:
             return _cannot(setting.number, f"CRON_TZ: {unknown_zone(setting.value)}")
-        self.timezone = setting.value
+        self.timezone = self.env["CRON_TZ"] = setting.value
         note = "the lines below use this time zone; Debian's cron ignores CRON_TZ and uses the machine's zone"
         return Line(setting.number, Result.ENVIRONMENT, notes=(note,), refused=setting.bare)
 
@@ -183,33 +188,48 @@ class _Converter:
         command = command_of(entry, self.env.get("SHELL", ""))
         if not command.text:
             return _cannot(entry.number, "there is no command before the %")
+        if obstacle := self._obstacle(entry):
+            return _cannot(entry.number, obstacle)
         differences = [*command.differences]
-        if entry.quiet:
-            differences.append("the - at the start keeps cron from logging the command; peercron records every run")
+        if entry.quiet or "q" in entry.flags:
+            flag = "the - at the start" if entry.quiet else "-q"
+            differences.append(f"{flag} keeps cron from logging the command; peercron records every run")
         table = self._table(entry, schedule.expression, command)
-        of_flags = list(_notes_on_flags(entry.flags, table))
-        differences += [note for differs, note in of_flags if differs]
-        remarks = [note for differs, note in of_flags if not differs]
         try:
             read_job(table)
         except ConfigError as error:
             return _cannot(entry.number, *map(str, error.problems))
         self.jobs.append(table)
         result = Result.DIFFERS if differences else Result.IMPORTED
-        notes = (*differences, *remarks, *schedule.remarks, *command.remarks)
+        notes = (*differences, *schedule.remarks, *command.remarks)
         return Line(entry.number, result, table["name"], notes, refused=entry.quiet, command=command.text)
+
+    def _obstacle(self, entry: Entry) -> str:
+        """Return why no job can do what a flag or a setting asks of cron, or ""."""
+        if "s" in entry.flags and self.options.on_all:
+            return "with --on-all, -s would skip a start on all hosts while one is busy; use flock -n FILE instead"
+        if not self.env.get("MAILTO"):
+            return ""
+        if "n" in entry.flags:
+            return 'a job cannot mail only after a failure; remove -n, or set MAILTO="" and let alerts tell of failures'
+        if not self.env.get("CONTENT_TYPE", "text/plain").lower().startswith("text/plain"):
+            return "a job mails its output as plain text; remove CONTENT_TYPE, or pipe the output into a mail program"
+        return ""
 
     def _table(self, entry: Entry, schedule: str, command: CommandText) -> dict[str, Any]:
         options, home = self.options, self.env.get("HOME", "")
-        table: dict[str, Any] = {"name": self._name(entry)}
+        table: dict[str, Any] = {"name": self._name(entry, command)}
+        if description := description_above(self.texts, entry.number):
+            table["description"] = description
         if options.namespace:
             table["namespace"] = options.namespace
         table["schedule"] = schedule
         if (zone := self.timezone or options.timezone) != "UTC":
             table["timezone"] = zone
         table |= command.task | {"crontab": True, "misfire": {"window": LATE_START_MAX}}
-        if self.env:
-            table["env"] = dict(self.env)
+        # With -n, only a failure is reported. An empty MAILTO leaves that to the alerts.
+        if env := self.env | ({"MAILTO": ""} if "n" in entry.flags else {}):
+            table["env"] = env
         if user := entry.user or options.user:
             table["user"] = user
         if home.startswith("/"):
@@ -223,37 +243,19 @@ class _Converter:
         if options.on_all:
             table["mode"] = "parallel"
         if options.nodes:
-            table["nodes"] = list(options.nodes)
+            table["nodes"] = list(dict.fromkeys(options.nodes))
         # Without -s, cron starts a command even if its previous run is still active.
         return table | {"overlap": "forbid" if "s" in entry.flags else "allow"}
 
-    def _name(self, entry: Entry) -> str:
-        """Derive a job name from the host, the user and the line. Duplicate lines get a suffix such as "-2"."""
-        command, options = entry.command.strip(), self.options
-        source = (options.host, options.user) if options.host else ()
-        content = "\n".join((*source, entry.schedule, entry.user, command)).encode("utf-8", "surrogatepass")
-        start, older_start = self.slugs[command], plain_slug(command)
-        end = f"-{blake2b(content, digest_size=3).hexdigest()}"
-        count = self.names[start + end] = self.names.get(start + end, 0) + 1
-        end += f"-{count}" * (count > 1)
-        if older_start != start:
-            self.older_names[start + end] = older_start + end
-        return start + end
-
-
-def _notes_on_flags(flags: str, job: dict[str, Any]) -> Iterator[tuple[bool, str]]:
-    """Yield for each flag before a command whether its job differs from cron, and a note."""
-    if "n" in flags and "mailto" in job:
-        advice = "to hear only of failures, use `notify` instead of MAILTO"
-        yield True, f"with -n, cron mails only after a failure; peercron also mails the output of a success; {advice}"
-    elif "n" in flags:
-        yield False, "-n has no effect: without MAILTO, peercron mails no output; to hear of failures, use `notify`"
-    if "q" in flags:
-        yield True, "-q keeps cron from logging the command; peercron records every run"
-    if "s" in flags and job.get("mode") == "parallel":
-        yield True, '-s becomes overlap = "forbid": while the command runs on one host, a start is skipped on all hosts'
-    elif "s" in flags:
-        yield False, '-s becomes overlap = "forbid": a start is skipped while the last run is alive'
+    def _name(self, entry: Entry, command: CommandText) -> str:
+        """Derive a name from the programs, the host, the user and the schedule. A repeated name gets a count."""
+        options = self.options
+        place = (*((options.host, options.user) if options.host else ()), entry.schedule, entry.user)
+        name = name_of(command.text, PurePath(self.env.get("SHELL") or DEFAULT_SHELL).name, place)
+        count = self.names[name] = self.names.get(name, 0) + 1
+        name += f"-{count}" * (count > 1)
+        self.old_digits[name] = old_digits(entry.command.strip(), place)
+        return name
 
 
 def _notes_on_value(setting: Setting) -> list[str]:

@@ -11,19 +11,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from peercron.cli.jobs.crontab.cluster_facts import ClusterFacts
 from peercron.cli.jobs.crontab.reimport import Adoption, Row, Source, key_of, twins
-from peercron.cli.options import Options
 from peercron.cli.output import print_line, short_name
 from peercron.core.names import CRONTAB_OWNER
-from peercron.errors import Refused
-from peercron.formats.api import routes
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs_toml import Change
 
 
 def with_copied_names(
-    options: Options, adoption: Adoption, others: Sequence[Row], source: Source, owner: str
+    facts: ClusterFacts, adoption: Adoption, others: Sequence[Row], source: Source, owner: str
 ) -> Adoption:
     """Give a line the name of its job, if that was copied after an edit of the line. Warn of each other twin.
 
@@ -32,7 +30,7 @@ def with_copied_names(
     found: dict[str, Row] = {}
     for job, row in twins(adoption, others, source):
         is_copy = _is_of_files(row.get("owner", "")) and row.get("schedule") == job["schedule"]
-        if is_copy and _has_had(options, row["key"], source, owner):
+        if is_copy and _has_had(facts, row["key"], source, owner):
             found[key_of(job)] = row
         else:
             what = f"the new job {short_name(key_of(job))} has the command of job {short_name(row['key'])}"
@@ -42,16 +40,14 @@ def with_copied_names(
     return replace(adoption, jobs=jobs, taken_over=taken_over)
 
 
-def copied_jobs(
-    options: Options, adoption: Adoption, existing: Sequence[Row], source: Source, owner: str
-) -> list[Change]:
+def copied_jobs(facts: ClusterFacts, adoption: Adoption, source: Source, owner: str) -> list[Change]:
     """Return an unchanged row with a note for each job that has gone from `owner` to the files of another owner."""
     holders = {holder for holder in adoption.taken_over.values() if _is_of_files(holder)}
-    holders -= {holder for holder in holders if _is_renamed(adoption, existing, owner, holder)}
+    holders -= {holder for holder in holders if _is_renamed(adoption, facts.jobs, owner, holder)}
     return [
         {"job": key, "action": "unchanged", "notes": [_note(key, owner, holder)]}
         for key, holder in adoption.taken_over.items()
-        if holder in holders and _has_had(options, key, source, owner)
+        if holder in holders and _has_had(facts, key, source, owner)
     ]
 
 
@@ -66,15 +62,9 @@ def _is_renamed(adoption: Adoption, existing: Sequence[Row], owner: str, holder:
     return not owner.startswith(CRONTAB_OWNER) and not has_jobs and keys == set(map(key_of, adoption.jobs))
 
 
-def _has_had(options: Options, key: str, source: Source, owner: str) -> bool:
+def _has_had(facts: ClusterFacts, key: str, source: Source, owner: str) -> bool:
     """Return whether this crontab has had the job, as far as the job's revisions are kept."""
-    try:
-        answer = options.get(routes.LIST_REVISIONS.of(key))
-    except Refused as error:
-        if error.code != "not_found":  # the job is gone
-            raise
-        return False
-    return any(each["source"] == owner or source.may_have_had(each["source"]) for each in answer["revisions"])
+    return any(each["source"] == owner or source.may_have_had(each["source"]) for each in facts.revisions(key))
 
 
 def _note(key: str, owner: str, holder: str) -> str:

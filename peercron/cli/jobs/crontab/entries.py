@@ -102,7 +102,7 @@ def read_lines(text: str, *, system: bool) -> Iterator[Line]:
 
     `system`: True if the sixth field of an entry is a user.
     """
-    for number, raw in enumerate(_with_carriage_returns(text).split("\n"), 1):
+    for number, raw in enumerate(split_lines(text), 1):
         line = raw.removesuffix("\r").lstrip(_BLANKS)
         if line.strip() and not line.startswith("#"):
             yield _read_line(number, line, system=system, carriage_return=raw.endswith("\r"))
@@ -126,12 +126,11 @@ def empty_windows_lines(text: str) -> list[int]:
     >>> empty_windows_lines("@daily a\r\n\r\n# b\r\n")
     [2]
     """
-    lines = _with_carriage_returns(text).split("\n")
-    return [number for number, line in enumerate(lines, 1) if line.strip(_BLANKS) == "\r"]
+    return [number for number, line in enumerate(split_lines(text), 1) if line.strip(_BLANKS) == "\r"]
 
 
-def _with_carriage_returns(text: str) -> str:
-    r"""Return the text of a crontab with repaired line ends.
+def split_lines(text: str) -> list[str]:
+    r"""Return the lines of a crontab, with repaired line ends. A line may end with a carriage return.
 
     If the text has no newlines, its carriage returns become newlines.
 
@@ -140,7 +139,7 @@ def _with_carriage_returns(text: str) -> str:
     """
     text = text if "\n" in text else with_newlines(text)
     listed = text.count("\\r\n")
-    return text.replace("\\r\n", "\r\n") if listed and listed == text.count("\n") else text
+    return (text.replace("\\r\n", "\r\n") if listed and listed == text.count("\n") else text).split("\n")
 
 
 def _read_line(number: int, line: str, *, system: bool, carriage_return: bool) -> Line:

@@ -8,18 +8,25 @@ host.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from itertools import count
 from pathlib import PurePath
-from typing import Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from peercron.cli.jobs.crontab.disabling_command import path_before_disabling
 from peercron.cli.jobs.crontab.entries import FLAGS
+from peercron.cli.jobs.crontab.job_names import digits_of_old_name, without_count
+from peercron.cli.jobs.crontab.tasks import script_of
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.task_kinds import WAIT_OF_OLD_IMPORTS
-from peercron.core.names import CRONTAB_OWNER
+from peercron.core.names import CRONTAB_OWNER, DEFAULT_NAMESPACE
+from peercron.formats.jobspec.hidden_values import with_hidden_passwords
+from peercron.system.net.address import is_ip_address
+
+if TYPE_CHECKING:
+    from peercron.cli.jobs.crontab.read import CrontabFile
 
 Row = Mapping[str, Any]
 _OLD_SCHEME = CRONTAB_OWNER
@@ -30,7 +37,7 @@ _RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"
 #: Host names that Docker and Kubernetes make up. The next container of the same service has another name.
 _OF_CONTAINER = re.compile(rf"[0-9a-f]{{12}}|.+-{_RANDOM}{{8,10}}-{_RANDOM}{{5}}")
 #: Release 0.6.0 kept the flags of a line in its command: at the start of the line for the shell, or after its input.
-_FLAGS_IN_TASK = re.compile(rf"(?:^|(?<=\0)|(?<=\| \{{ )){FLAGS.pattern}")
+_FLAGS_IN_TASK = re.compile(rf"(?:^|(?<=\| \{{ )){FLAGS.pattern}")
 
 
 def host_for_all(groups: Sequence[str]) -> str:
@@ -54,6 +61,16 @@ def hosts_in_words(host: str) -> str:
         return host
     groups = host.removeprefix(_ALL).replace(",", ", ")
     return f"each worker of {groups}" if groups else "each member"
+
+
+def is_same_host(one: str, other: str) -> bool:
+    """Return whether two names are equal, or one is the other with a domain.
+
+    >>> [is_same_host(*pair) for pair in (("a", "A.example.org"), ("a.east", "a.west"), ("10", "10.0.0.1"))]
+    [True, False, False]
+    """
+    short, full = sorted((one.lower().rstrip("."), other.lower().rstrip(".")), key=len)
+    return short == full or (short == full.partition(".")[0] and not is_ip_address(full))
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +126,11 @@ class Source:
         own = PurePath(self.path)
         return typed == own if typed.is_absolute() else typed.name == own.name
 
+    def has_host_of(self, owner: str) -> bool:
+        """Return whether `owner` is that of a crontab from this host, or from an earlier container."""
+        host = _host_of(owner) if owner.startswith(_SCHEME) else ""
+        return is_same_host(host, self.host) or all(map(_OF_CONTAINER.fullmatch, (host, self.host)))
+
     def other_host(self, owner: str) -> str:
         """If `owner` names the same user and path as this source but another host, return that host. Else return ""."""
         host = _host_of(owner)
@@ -128,71 +150,100 @@ class Adoption:
     #: change them, because they may also come from the crontab of another host or user.
     left_alone: tuple[str, ...]
     #: Other hosts from which a crontab with the same path and user was imported.
-    other_hosts: tuple[str, ...] = ()
-    #: Keys of the jobs that an earlier import of the same file has created.
-    kept: frozenset[str] = frozenset()
+    other_hosts: tuple[str, ...]
+    #: Key of an existing job that a line has -> the name that the line would get as a new one.
+    kept: Mapping[str, str]
 
 
-def adopt(jobs: Sequence[dict[str, Any]], existing: Sequence[Row], source: Source, owner: str) -> Adoption:
-    """Match the jobs of a crontab with the jobs of earlier imports, and give each matched job its existing name.
+class History(Protocol):
+    """The kept revisions of the cluster's jobs."""
 
-    The import finds the existing job by its unchanged line, or else by the same user and command. It searches only jobs
-    that may come from an earlier import of the same file. With its old name, a job keeps its history and its paused
-    state, even if its schedule or a setting changes.
+    def changed_keys(self, key: str) -> set[str]:
+        """Return the keys of a job that have ever changed."""
+
+    def former_tasks(self, key: str) -> Iterator[Row]:
+        """Yield the definitions that a job had before each change of its command or its user."""
+
+
+def adopt(crontabs: Mapping[str, CrontabFile], existing: Sequence[Row], history: History) -> dict[str, Adoption]:
+    """Match the lines of crontabs with the jobs of earlier imports. Both the crontabs and the result are by owner.
+
+    A line has the job with its user and command, and so keeps its name, history and pause. A name alone proves nothing,
+    because it has no arguments: a new line gets a name that no job has, not even one that this import deletes.
     """
-    nodes = next((job.get("nodes") for job in jobs), None)
-    earlier = {
-        row["key"]: row
-        for row in existing
-        if row.get("owner") == owner or (source.may_have_had(row.get("owner", "")) and _may_run_on(row, nodes))
-    }
-    # First match by name. An unchanged line yields the same job name as before, even if a setting such as SHELL has
-    # changed. `pop` removes each matched job from `earlier`, so that a changed line cannot match it too.
-    found = {n: earlier.pop(key_of(job)) for n, job in enumerate(jobs) if key_of(job) in earlier}
+    free = {row["key"]: row for row in sorted(existing, key=lambda row: (-len(row.get("env", ())), row["key"]))}
+    found = {owner: _own_jobs(each, owner, free, history) for owner, each in crontabs.items()}
+    for owner, crontab in crontabs.items():
+        _add_jobs_by_name(found[owner], crontab, free, history)
+    used, adoptions = {row["key"] for row in existing}, {}
+    for owner, crontab in crontabs.items():
+        rows, jobs = found[owner], crontab.report.jobs
+        left = [row for row in existing if row["key"] in free and _may_be_of(row, crontab, owner)]
+        adoptions[owner] = Adoption(
+            tuple(_as_job(job, rows[n]) if n in rows else with_free_name(job, used) for n, job in enumerate(jobs)),
+            {row["key"]: row.get("owner", "") for row in rows.values() if row.get("owner") != owner},
+            gone=tuple(row["key"] for row in left if row.get("owner") == owner),
+            left_alone=tuple(row["key"] for row in left if row.get("owner") != owner),
+            other_hosts=tuple(sorted({crontab.source.other_host(row.get("owner", "")) for row in existing} - {""})),
+            kept={row["key"]: jobs[n]["name"] for n, row in rows.items()},
+        )
+    return adoptions
+
+
+def with_free_name(job: dict[str, Any], used: set[str]) -> dict[str, Any]:
+    """Return the job with the lowest count that makes its key free, and add that key to `used`."""
+    stem = job | {"name": without_count(job["name"])}
+    suffixes = (f"-{n}" * (n > 1) for n in count(1))
+    named = job | {"name": stem["name"] + next(each for each in suffixes if key_of(stem) + each not in used)}
+    used.add(key_of(named))
+    return named
+
+
+def _as_job(job: dict[str, Any], row: Row) -> dict[str, Any]:
+    is_elsewhere = _namespace(row) != _namespace(job)
+    return job | {"name": row["name"]} | ({"namespace": _namespace(row)} if is_elsewhere else {})
+
+
+def _may_be_of(row: Row, crontab: CrontabFile, owner: str) -> bool:
+    """Return whether a job may come from an earlier import of this file."""
+    nodes = next((job.get("nodes") for job in crontab.report.jobs), None)
+    return row.get("owner") == owner or (crontab.source.may_have_had(row.get("owner", "")) and _may_run_on(row, nodes))
+
+
+def _own_jobs(crontab: CrontabFile, owner: str, free: dict[str, Row], history: History) -> dict[int, Row]:
+    """Take from `free` the jobs of earlier imports of this file that have a line's command. Returns them by line."""
     by_work: dict[_Work, list[Row]] = {}
-    for row in earlier.values():
-        by_work.setdefault(_work(row), []).append(row)
-    for key in ("schedule", None):
-        for n, job in enumerate(jobs):
+    for row in free.values():
+        if _may_be_of(row, crontab, owner):
+            by_work.setdefault(_work(row), []).append(row)
+    found: dict[int, Row] = {}
+    for tests in _CLOSEST_FIRST:
+        for n, job in enumerate(crontab.report.jobs):
             rows = by_work.get(_work(job), []) if n not in found else []
-            same = [row for row in rows if key is None or row.get(key) == job.get(key)]
-            if same:
-                found[n] = same[0]
-                rows.remove(same[0])
-    named = tuple(job | {"name": found[n]["name"]} if n in found else job for n, job in enumerate(jobs))
-    # If a job of this crontab has the name of an existing job from another file, this import takes that job over.
-    owners = {row["key"]: row.get("owner", "") for row in existing}
-    left = [row for rows in by_work.values() for row in rows]
-    hosts = {source.other_host(row.get("owner", "")) for row in existing}
-    return Adoption(
-        named,
-        {key: owners[key] for key in map(key_of, named) if owners.get(key, owner) != owner},
-        gone=tuple(row["key"] for row in left if row.get("owner") == owner),
-        left_alone=tuple(row["key"] for row in left if row.get("owner") != owner),
-        other_hosts=tuple(sorted(hosts - {""})),
-        kept=frozenset(row["key"] for row in found.values()),
-    )
+            same = (row for row in rows if all(test(row, job) for test in tests))
+            for row in same:
+                if _namespace(row) == _namespace(job) or "namespace" in history.changed_keys(row["key"]):
+                    found[n] = free.pop(row["key"])
+                    rows.remove(row)
+                    break
+    return found
 
 
-def without_clashes(adoptions: Sequence[Adoption], existing: Sequence[Row]) -> list[Adoption]:
-    """Settle the names between the crontabs of one import.
+def _add_jobs_by_name(found: dict[int, Row], crontab: CrontabFile, free: dict[str, Row], history: History) -> None:
+    """Take from `free` the jobs that have a line's name, and have or once had its command.
 
-    A new line whose name another crontab keeps gets a suffix, because cron runs both lines. The job of a line that has
-    moved to another of the crontabs is not gone.
+    Such a job comes from another file of the same host and user, or somebody has edited it or copied it into a file.
     """
-    kept = {key for adoption in adoptions for key in adoption.kept}
-    used = {row["key"] for row in existing} | {key_of(job) for adoption in adoptions for job in adoption.jobs}
-    settled = []
-    for adoption in adoptions:
-        jobs, clashing = [], kept - adoption.kept
-        for job in adoption.jobs:
-            suffix = next(f"-{n}" for n in count(2) if f"{key_of(job)}-{n}" not in used) * (key_of(job) in clashing)
-            jobs.append(job | {"name": job["name"] + suffix})
-            used.add(key_of(jobs[-1]))
-        taken_over = {key: owner for key, owner in adoption.taken_over.items() if key not in clashing}
-        settled.append(replace(adoption, jobs=tuple(jobs), taken_over=taken_over))
-    present = {key_of(job) for adoption in settled for job in adoption.jobs}
-    return [replace(each, gone=tuple(key for key in each.gone if key not in present)) for each in settled]
+    by_name: dict[tuple[str, str], list[Row]] = {}
+    for row in free.values():
+        name = digits_of_old_name(row["name"]) or without_count(row["name"])
+        by_name.setdefault((_namespace(row), name), []).append(row)
+    for n, job in enumerate(crontab.report.jobs):
+        names = (without_count(job["name"]), crontab.report.old_digits[job["name"]]) if n not in found else ()
+        for row in [row for name in names for row in by_name.get((_namespace(job), name), ()) if row["key"] in free]:
+            if _work(job) == _work(row) or _work(job) in map(_work, history.former_tasks(row["key"])):
+                found[n] = free.pop(row["key"])
+                break
 
 
 def twins(adoption: Adoption, others: Sequence[Row], source: Source) -> Iterator[tuple[Row, Row]]:
@@ -204,12 +255,11 @@ def twins(adoption: Adoption, others: Sequence[Row], source: Source) -> Iterator
     for row in others:
         if not (owner := row.get("owner", "")).startswith(_SCHEME) or _host_of(owner) == source.host:
             by_work.setdefault(_work(row), []).append(row)
-    present = adoption.kept | adoption.taken_over.keys()
-    new = [job for job in adoption.jobs if key_of(job) not in present and _work(job) in by_work]
+    new = [job for job in adoption.jobs if key_of(job) not in adoption.kept and _work(job) in by_work]
     for key in ("schedule", None):
         for job in list(new):
             rows = by_work[_work(job)]
-            same = (row for row in rows if key is None or row.get(key) == job.get(key))
+            same = (row for row in rows if _namespace(row) == _namespace(job) and (not key or row.get(key) == job[key]))
             if found := next((row for row in same if _may_run_on(row, job.get("nodes"))), None):
                 rows.remove(found)
                 new.remove(job)
@@ -221,7 +271,11 @@ def _host_of(owner: str) -> str:
 
 
 def key_of(job: Row) -> str:
-    return f"{job.get('namespace', 'default')}/{job['name']}"
+    return f"{_namespace(job)}/{job['name']}"
+
+
+def _namespace(job: Row) -> str:
+    return str(job.get("namespace", DEFAULT_NAMESPACE))
 
 
 def _may_run_on(row: Row, nodes: list[str] | None) -> bool:
@@ -232,13 +286,36 @@ def _may_run_on(row: Row, nodes: list[str] | None) -> bool:
     return not nodes or row.get("nodes", nodes) == nodes
 
 
-#: Namespace, user and command of a job. A re-import uses these values to find the existing job of a changed line.
-_Work = tuple[str, str, str]
+#: User and command of a job, whichever shell reads it. A re-import finds the existing job of a line by these.
+_Work = tuple[str, str]
 
 
 def _work(job: Row) -> _Work:
-    command = job["shell"] if "shell" in job else "\0".join(job.get("command", ()))
-    command = _FLAGS_IN_TASK.sub("", command)
+    # A token that may only read gets no passwords of URLs.
+    command = _FLAGS_IN_TASK.sub("", with_hidden_passwords(script_of(job)))
     # Older releases wrote backslashes, blanks and a wait differently. Ignore that, so that their jobs are found again.
-    command = " ".join(command.replace(WAIT_OF_OLD_IMPORTS, "").replace("\\\\", "\\").split())
-    return job.get("namespace", "default"), job.get("user", ""), command
+    return job.get("user", ""), " ".join(command.replace(WAIT_OF_OLD_IMPORTS, "").replace("\\\\", "\\").split())
+
+
+def _has_text(row: Row, job: Row) -> bool:
+    return script_of(row) == script_of(job)
+
+
+def _has_schedule(row: Row, job: Row) -> bool:
+    return all(row.get(key) == job.get(key) for key in ("schedule", "timezone"))
+
+
+def _has_variables(row: Row, job: Row) -> bool:
+    """Return whether the line has all variables of the job. A later import may add some of the host."""
+    return bool(row.get("env", {}).items() <= job.get("env", {}).items())
+
+
+#: Tells which of several jobs with the same command belongs to a line.
+_CLOSEST_FIRST: Collection[Collection[Callable[[Row, Row], bool]]] = (
+    (_has_text, _has_schedule, _has_variables),
+    (_has_text, _has_schedule),
+    (_has_text, _has_variables),
+    (_has_text,),
+    (_has_schedule,),
+    (),
+)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Any
@@ -36,8 +37,6 @@ def command_of(entry: Entry, shell: str) -> CommandText:
     shell, differences = shell or DEFAULT_SHELL, []
     if entry.carriage_return:
         differences.append("the carriage return at the end of the line is removed; cron passes it to the command")
-    if stdin:
-        differences.append("the text after the % is piped into the command; write \\% for a plain %")
     task = _task(text, stdin, shell, like_sh=PurePath(shell).name in SH_LIKE)
     return CommandText(text, task, tuple(differences), _remarks(entry))
 
@@ -50,8 +49,20 @@ def _task(script: str, stdin: str, shell: str, *, like_sh: bool) -> dict[str, An
     return {"shell": script} if shell == DEFAULT_SHELL else {"command": [shell, "-c", script]}
 
 
+def script_of(job: Mapping[str, Any]) -> str:
+    """Return the line of a job with its input, in the same form for each shell."""
+    match words := list(job.get("command", ())):
+        case [_, "-c", script]:
+            return str(script)
+        case [*_, stdin, shell, script] if words == command_with_input(shell, script, stdin):
+            return script_with_input(script, stdin)
+    return str(job.get("shell", "\0".join(words)))
+
+
 def _remarks(entry: Entry) -> tuple[str, ...]:
     remarks = []
+    if entry.command_and_input[1]:
+        remarks.append("the text after the % is piped into the command, as under cron; write \\% for a plain %")
     if entry.command.startswith("-") and not entry.flags:
         remarks.append("the command begins with -, so the shell refuses it; only -n, -q and -s may stand before it")
     if "\\\\" in entry.command.partition("%")[0]:

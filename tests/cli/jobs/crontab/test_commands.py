@@ -87,7 +87,7 @@ def test_a_job_gets_the_variables_above_its_line() -> None:
         "schedule": "0 5 * * *",
         "timezone": "Asia/Tokyo",
         "command": ["/bin/bash", "-c", "run"],
-        "env": {"SHELL": "/bin/bash", "HOME": "/srv", "A": "b c"},
+        "env": {"SHELL": "/bin/bash", "HOME": "/srv", "A": "b c", "CRON_TZ": "Asia/Tokyo"},
         "user": "joe",
         "cwd": "/srv",
         "nodes": ["n1"],
@@ -119,7 +119,7 @@ def test_a_percent_sign_ends_the_command(written: str, command: str, stdin: str)
 
 def test_a_job_keeps_its_name_while_its_line_is_unchanged() -> None:
     before = [job["name"] for job in jobs("0 1 * * * a\n0 2 * * * b\n")]
-    after = [job["name"] for job in jobs("A=b\n0 2 * * *   b\n\n0 1 * * * a # new\n0 1 * * * a\n")]
+    after = [job["name"] for job in jobs("A=b\n0 2 * * *   b\n\n0 3 * * * a # new\n0 1 * * * a\n")]
     assert [after[0], after[2]] == [before[1], before[0]]
     assert len({*before, *after}) == 3
 
@@ -271,16 +271,20 @@ def test_an_import_to_a_node_that_exists_has_no_warning(shell: Shell, tab: Path)
 
 def test_an_import_shows_each_change_before_it_happens(shell: Shell, tab: Path) -> None:
     output = import_into(shell, tab)
+    where = (
+        "The jobs run together on one node, because web1 is no eligible node; if it is lost, another node takes over.\n"
+    )
     (first, second) = (job["name"] for job in shell.json("job", "list"))
     assert output == (
         f"+ {first}  create: at 01:00 (UTC), as ann\n"
         f"+ {second}  create: at 02:00 (UTC), as ann\n"
+        f"{where}"
         f"2 jobs of {tab}, 2 changed\n"
         "cron on web1 may still run the same lines. If so, disable them there with: crontab -u ann -r\n"
     )
     tab.write_text("30 2 * * * second\n")
     output = import_into(shell, tab)
-    assert output == (f"~ {second}  update: schedule\n- {first}  delete\n1 job of {tab}, 2 changed\n")
+    assert output == (f"~ {second}  update: schedule\n- {first}  delete\n{where}1 job of {tab}, 2 changed\n")
     (job,) = shell.json("job", "list")
     assert (job["shell"], job["owner"]) == ("second", f"crontab://ann@web1{tab}")
 
@@ -351,12 +355,13 @@ def test_jobs_that_release_0_2_0_imported_are_taken_over(shell: Shell, tab: Path
     ]
     shell.ok("apply", "-f", "-", stdin=json.dumps({"owner": owner, "jobs": old}))
     output = import_into(shell, tab)
-    assert f"~ first-2f47bb  take over from {owner}: " in output
+    assert f"  rename from first-2f47bb; take over from {owner}: " in output
     assert "An earlier import of a file with this name created 2 other jobs. They stay" in output
     assert "delete them: peercron job rm second-d5aa2e gone-8faaf9\n" in output
     jobs = {job["name"]: job for job in shell.json("job", "list")}
     assert len(jobs) == 4
-    assert (jobs["first-2f47bb"]["owner"], jobs["first-2f47bb"]["paused"]) == (f"crontab://ann@web1{tab}", True)
+    (first,) = (job for job in jobs.values() if job["shell"] == "first")
+    assert (first["owner"], first["paused"]) == (f"crontab://ann@web1{tab}", True)
     assert jobs["second-d5aa2e"]["owner"] == owner
     # A second import finds the same jobs, and changes nothing.
     assert import_into(shell, tab).splitlines()[-1] == f"2 jobs of {tab}, 0 changed"
@@ -398,7 +403,7 @@ def test_an_import_warns_if_jobs_run_as_the_wrong_user(
     monkeypatch.setattr(shell.node, "status", lambda: status)
     output = shell("crontab", "import", "--apply", "--tz", "UTC", *args, str(tab)).output
     assert warning in output
-    assert bool(warning) == ("n1" in output or "--job-users" in output)
+    assert bool(warning) == ("user of node n1" in output or "n1 runs as" in output or "--job-users" in output)
 
 
 @pytest.mark.processes

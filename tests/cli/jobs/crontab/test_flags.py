@@ -1,10 +1,12 @@
-"""The flags of cronie and the BSDs before a command get their meaning, or a note."""
+"""The flags of cronie and the BSDs before a command get their meaning, or the line is refused."""
+
+import json
 
 import pytest
 
 from peercron.cli.jobs.crontab import Options, convert
 from peercron.cli.jobs.crontab.kinds import kind_of_text
-from peercron.cli.jobs.crontab.reimport import Source, adopt
+from tests.cli.jobs.crontab.test_reimport import import_text, uids
 
 
 def converted(command, head="", **options):
@@ -26,18 +28,22 @@ def test_flags_are_no_part_of_the_command(user, flags, overlap):
 @pytest.mark.parametrize(
     ("flag", "head", "options", "result", "words"),
     [
-        ("-n", "MAILTO=ops@shop.example\n", {}, "differs", "also mails the output of a success"),
-        ("-n", "", {}, "imported", "without MAILTO"),
+        ("-n", "MAILTO=ops@shop.example\n", {}, "cannot", 'remove -n, or set MAILTO=""'),
         ("-q", "", {}, "differs", "records every run"),
-        ("-s", "", {}, "imported", 'overlap = "forbid"'),
-        ("-s", "", {"on_all": True}, "differs", "on all hosts"),
+        ("-s", "", {"on_all": True}, "cannot", "use flock -n"),
         ("-x", "", {}, "imported", "only -n, -q and -s"),
+        ("", "MAILTO=ops\nCONTENT_TYPE=text/html\n", {}, "cannot", "remove CONTENT_TYPE"),
     ],
 )
-def test_each_flag_has_a_note(flag, head, options, result, words):
-    job, line = converted(f"{flag} dump", head, **options)
+def test_a_flag_or_a_setting_that_no_job_can_follow_is_named(flag, head, options, result, words):
+    _, line = converted(f"{flag} dump", head, **options)
     assert (line.result, [words in note for note in line.notes]) == (result, [True])
-    assert ("mailto" in job) is bool(head), "no mail about a failure is lost"
+
+
+@pytest.mark.parametrize(("flag", "env"), [("-n", {"MAILTO": ""}), ("-s", None)])
+def test_a_flag_that_a_job_follows_needs_no_note(flag, env):
+    job, line = converted(f"{flag} dump")
+    assert (line.result, line.notes, job.get("env")) == ("imported", (), env)
 
 
 @pytest.mark.parametrize(
@@ -56,10 +62,6 @@ def test_a_user_before_flags_shows_a_system_crontab(command, system):
     assert found.system is system
 
 
-def test_a_line_keeps_the_name_that_release_0_6_gave_it():
-    assert converted("-n /srv/dump", host="web1")[0]["name"] == "n-srv-dump-81ed72"
-
-
 @pytest.mark.parametrize(
     ("head", "command", "task"),
     [
@@ -69,8 +71,9 @@ def test_a_line_keeps_the_name_that_release_0_6_gave_it():
         ("SHELL=/bin/bash\n", "-n dump", {"command": ["/bin/bash", "-c", "-n dump"]}),
     ],
 )
-def test_the_job_of_an_earlier_import_is_found_although_the_line_has_changed(head, command, task):
-    source = Source("web1", "", "/crontab")
-    before = {"key": "default/old", "name": "old", "owner": source.owner, "schedule": "@daily"} | task
-    adoption = adopt([converted(command, head)[0]], [before], source, source.owner)
-    assert (adoption.jobs[0]["name"], adoption.gone) == ("old", ())
+def test_the_job_of_an_earlier_import_is_found_although_the_line_has_changed(shell, head, command, task):
+    before = {"name": "old", "schedule": "@daily", "user": "ann"} | task
+    shell.ok("apply", "-f", "-", stdin=json.dumps({"owner": "crontab://ann@web1/-", "jobs": [before]}))
+    kept = list(uids(shell).values())
+    import_text(shell, f"{head}0 3 * * * {command}\n")
+    assert [(job["name"], job["uid"]) for job in shell.json("job", "list")] == [("old", *kept)]

@@ -33,14 +33,20 @@ def job_of(shell, *arguments):
 
 def test_a_job_gets_the_settings_of_its_host_below_those_of_the_crontab(shell, tab):
     job, home = job_of(shell, tab, "--user", "root", "--tz", "Europe/Berlin"), pwd.getpwnam("root").pw_dir
-    assert job["env"] == {"OWN": "tab", "LANG": "de_DE.UTF-8", "TZ": "Europe/Berlin", "HOME": home}
+    assert job["env"] == {
+        "OWN": "tab",
+        "CRON_TZ": "Asia/Tokyo",
+        "LANG": "de_DE.UTF-8",
+        "TZ": "Europe/Berlin",
+        "HOME": home,
+    }
     assert (job["cwd"], job["limits"], job["timezone"]) == (home, "nofile=9000:", "Asia/Tokyo")
 
 
 @pytest.mark.parametrize(("option", "more"), [("--host=other", {"TZ": "Europe/Berlin"}), ("--on-all", {})])
 def test_the_crontab_of_other_hosts_gets_nothing_of_this_one(shell, tab, option, more):
     job = job_of(shell, tab, "--user", "root", "--tz", "Europe/Berlin", option)
-    assert (job["env"], "cwd" in job, "limits" in job) == ({"OWN": "tab"} | more, False, False)
+    assert (job["env"], "cwd" in job, "limits" in job) == ({"OWN": "tab", "CRON_TZ": "Asia/Tokyo"} | more, False, False)
 
 
 @pytest.mark.parametrize(

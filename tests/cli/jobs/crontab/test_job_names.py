@@ -1,124 +1,120 @@
-"""An imported job is named after the program that does the work, and a job of an earlier import keeps its name."""
+"""An imported job is named after its programs, and its name says nothing about their arguments."""
 
 from __future__ import annotations
 
-import re
-import tomllib
-
 import pytest
 
-from peercron.cli.jobs.crontab.job_names import slug, slugs
-from tests.cli.conftest import Shell
-from tests.reserved_ports import free_port
+from peercron.cli.jobs.crontab import Options, convert
+from peercron.cli.jobs.crontab.job_names import digits_of_old_name, slug
 
-SET_UP = "source /home/fbopen/.bash_profile; source /home/fbopen/venv/bin/activate; "
-LINE = f"0 2 * * * {SET_UP}/srv/load.sh\n"
-OLD_START = "source-home-fbopen-bash-profile-source-h-"
+SET_UP = "source /home/shop/.bash_profile; source /home/shop/venv/bin/activate; "
 
 
-@pytest.mark.parametrize(
-    ("command", "expected"),
-    [
-        (f"{SET_UP}cd /srv && python manage.py clearsessions >> /var/log/a.log 2>&1", "manage-py-clearsessions"),
-        (f"{SET_UP}A=1 nice -n 19 ionice -c3 timeout 5m /opt/bin/backup --all | logger", "backup-all"),
-        (f"{SET_UP}python3 -m shop.reports daily # every night", "shop-reports-daily"),
-        (f"{SET_UP}cd $(dirname $APP) && sudo -u www-data php -d memory_limit=1G cron.php", "cron-php"),
-        (f"{SET_UP}mail -s report ann%Hello", "mail"),
-        ("/usr/bin/flock -n /var/lock/a-rather-long-name-of-a-file.lock /srv/sync.sh up", "sync-sh-up"),
-        ("/usr/bin/php /var/www/vhosts/shop.example.org/httpdocs/artisan schedule:run", "artisan-schedule-run"),
-        ("/bin/bash -l -c 'cd /var/www/shop/releases/20260101 && bundle exec rake db:tidy'", "rake-db-tidy"),
-        ("test -x /usr/lib/x86_64-linux-gnu/e2fsprogs/scrub && /usr/lib/e2fsprogs/scrub -A", "scrub"),
-        (". /home/ann/.profile; cd /home/ann/shop/current && ./tidy", "tidy"),
-        (f"{SET_UP}conda activate etl && nvm use 18 || exit 1; echo start >> log; python load.py", "load-py"),
-        (f"{SET_UP}python -c 'import time; time.sleep(9)' && certbot renew", "certbot-renew"),
-        (f"{SET_UP}su -c '/srv/report.sh --daily' www-data", "report-sh-daily"),
-        (f"{SET_UP}timeout -s KILL 300 ./report.sh", "report-sh"),
-        (f"{SET_UP}mysqldump -u root -psecret shop", "mysqldump"),
-        (f"{SET_UP}sync login --password secret", "sync-login-password"),
-        (f"{SET_UP}curl https://admin:secret@shop.example", "curl"),
-    ],
-)
-def test_a_name_that_would_be_cut_before_the_program_begins_with_it(command, expected):
-    assert slug(command) == expected
+def name(line: str, host: str = "web1", user: str = "ann") -> str:
+    (job,) = convert(f"{line}\n", Options("UTC", host=host, user=user)).jobs
+    return str(job["name"])
 
 
 @pytest.mark.parametrize(
     ("command", "expected"),
     [
-        ("cd /srv && python manage.py clearsessions --verbosity 0", "cd-srv-python-manage-py-clearsessions-ve"),
-        ("curl -fsS https://shop.example.org/a/very/long/path/to/call", "curl-fss-https-shop-example-org-a-very-l"),
-        ("/a/very/long/path/to/the/folder/of/this/program/backup.sh", "backup-sh"),
-        (f"{SET_UP}cd /srv", OLD_START.rstrip("-")),
-        (f"{SET_UP}./备份", OLD_START.rstrip("-")),
-        (f"{SET_UP}./备份.sh", OLD_START.rstrip("-")),
-        (
-            "test -x /usr/bin/certbot -a ! -d /run/systemd/system && certbot renew",
-            "test-x-usr-bin-certbot-a-d-run-systemd-s",
-        ),
-        ("echo the invoices of this month are ready now | mail ann", "echo-the-invoices-of-this-month-are-read"),
+        ("mysqldump -u shop -ptulip4garden shop | gzip > shop-$(date +%F).gz", "mysqldump-gzip"),
+        (f"{SET_UP}cd /srv && python manage.py clearsessions >> /var/log/a.log 2>&1", "manage-py"),
+        ("A=1 nice -n 19 ionice -c3 timeout -s KILL 5m /opt/bin/backup --all | logger", "backup-logger"),
+        ("python3 -u -m shop.reports daily # it's for every night", "shop-reports"),
+        ("cd $(dirname $APP) && sudo -u www-data php -d memory_limit=1G cron.php", "cron-php"),
+        ("/usr/bin/flock -n /var/lock/a.lock /srv/sync.sh up", "sync-sh"),
+        ("flock -w 10 /var/lock/a.lock -c 'cd /srv; ./sync.sh'", "sync-sh"),
+        ("/bin/bash -l -c 'cd /var/www/shop && bundle exec rake db:tidy'", "rake"),
+        ("test -x /usr/bin/certbot -a ! -d /run/systemd/system && certbot renew", "certbot"),
+        ('[ "$(date +%u)" = 1 ] && report', "report"),
+        ("[[ -f a && -f b ]] && report", "report"),
+        ("conda activate etl && nvm use 18 || exit 1; echo start >> log; python load.py", "load-py"),
+        ("su - www-data -c '/srv/report.sh --daily'", "report-sh"),
+        ("for db in a b; do pg_dump $db; done", "pg-dump"),
+        ("${HOME}/bin/daily.job", "daily-job"),
+        ("$PYTHON /srv/manage.py tidy", "manage-py"),
+        ("java -Xmx1g -jar /srv/bill.jar", "bill-jar"),
+        ("cd /srv && echo still alive", "echo"),
+        ("a | b | c | d", "a-b-c"),
+        ("./备份.sh", "line"),
         ("((", "line"),
     ],
 )
-def test_other_names_stay(command, expected):
+def test_a_name_has_the_programs_that_do_the_work(command, expected):
     assert slug(command) == expected
 
 
-def test_commands_with_the_same_program_keep_the_names_that_tell_them_apart():
-    commands = [f"/usr/bin/php /var/www/html/shop-{n}/public_html/bin/cron.php" for n in ("one", "two")]
-    assert [each[:25] for each in slugs(commands).values()] == [f"php-var-www-html-shop-{n}" for n in ("one", "two")]
-
-
-def print_without_node(shell, file, *flags):
-    return shell.ok(
-        "crontab", "import", str(file), *flags, "--timeout", "0.1s", PEERCRON_ADDR=f"127.0.0.1:{free_port()}"
-    )
-
-
-def names(shell):
-    return sorted(job.definition.name for job in shell.node.state.jobs.values())
-
-
-def import_with_older_names(shell, file):
-    """Import as releases up to 0.6.0 did. Returns the names."""
-    shell.ok("apply", "-f", "-", stdin=re.sub(r"(?m)^moved_from = .*\n", "", print_without_node(shell, file)))
-    assert all(name.startswith(OLD_START) for name in names(shell))
-    return names(shell)
-
-
 @pytest.mark.parametrize(
-    ("file", "text"), [("a", LINE * 2), ("a", f"SHELL=/bin/bash\n{LINE * 2}"), ("moved", LINE * 2)]
+    "command",
+    [
+        "mysqldump -u shop -pSECRET shop",
+        "backup SECRET",
+        "echo SECRET | login",
+        "PASSWORD=SECRET backup",
+        "PASSWORD='a; SECRET' backup",
+        "export PASSWORD=SECRET; backup",
+        "env -u SECRET PASSWORD=a/SECRET backup",
+        "env --chdir=/srv/SECRET backup",
+        "env -S 'backup /SECRET'",
+        "mail ann%SECRET",
+        "mail ann%a; SECRET",
+        "psql -c 'select 1; SECRET like %'",
+        'psql -c "select now(); SECRET"',
+        "curl https://ann:SECRET@shop.example/SECRET?a&SECRET",
+        "https://shop.example/ping/SECRET",
+        "php https://shop.example/SECRET",
+        "sudo -u SECRET backup",
+        "sudo -iu SECRET backup",
+        "sudo --user SECRET backup",
+        "sudo -p SECRET backup",
+        "su SECRET -c backup",
+        "su - SECRET",
+        "su -s /bin/sh -c backup SECRET",
+        "runuser -u SECRET -- backup",
+        "flock /run/SECRET backup",
+        "flock -w 5 /run/SECRET backup",
+        "flock --wait 5 /run/SECRET backup",
+        "flock -nE 0 SECRET backup",
+        "timeout -s SECRET 5 backup",
+        "time -o SECRET backup",
+        "exec -a SECRET backup",
+        "sshpass -p SECRET ssh SECRET SECRET",
+        "python -c 'SECRET' SECRET",
+        "python - SECRET",
+        "perl -e SECRET",
+        "php -r SECRET",
+        "sh -s SECRET",
+        "sh -c 'backup $0' SECRET",
+        "bash -o SECRET backup.sh",
+        "java -cp SECRET Main",
+        "uv run --with SECRET backup",
+        "$BACKUP SECRET",
+        "backup > SECRET 2>> SECRET < SECRET",
+        "backup <<< SECRET",
+        "backup # ; SECRET",
+        "backup ${A:-a;SECRET} $((SECRET + 1))",
+        "A=(SECRET b); backup",
+        "[[ a && SECRET == b ]] && backup",
+        "case $A in a) backup;; SECRET) true;; esac",
+        "for a in SECRET; do backup; done",
+        "backup $'it\\'s; SECRET \\''",
+        "echo '" + "a" * 11_000 + "; SECRET " + "a" * 2_000 + "'",
+        "SHELL=/usr/bin/python3\n@daily print(SECRET)",
+    ],
+    ids=lambda command: command[:50],
 )
-def test_jobs_of_an_earlier_import_keep_their_names_and_get_no_twins(shell: Shell, tmp_path, file, text):
-    (tmp_path / "a").write_text(LINE * 2)
-    before = import_with_older_names(shell, tmp_path / "a")
-    (tmp_path / file).write_text(f"{text}0 3 * * * {SET_UP}/srv/new.sh\n")
-    shell.ok("crontab", "import", str(tmp_path / file), "--apply", "--yes")
-    new, *kept = names(shell)
-    assert (new[:-6], kept) == ("new-sh-", before)
+def test_no_part_of_a_name_depends_on_a_value(command):
+    line = command if "\n" in command else f"@daily {command}"
+    assert name(line.replace("SECRET", "tulip4garden")) == name(line.replace("SECRET", "rose"))
 
 
-@pytest.mark.parametrize("file", ["a", "moved"])
-def test_a_printed_file_has_the_names_of_an_earlier_import_and_new_names_for_new_lines(shell: Shell, tmp_path, file):
-    (tmp_path / "a").write_text(LINE)
-    before = import_with_older_names(shell, tmp_path / "a")
-    (tmp_path / file).write_text(f"{LINE}0 3 * * * {SET_UP}/srv/new.sh\n")
-    kept, new = tomllib.loads(shell.ok("crontab", "import", str(tmp_path / file)))["jobs"]
-    assert ([kept["name"]], new["name"][:-6], "moved_from" in kept | new) == (before, "new-sh-", False)
+def test_lines_with_the_same_programs_get_different_names():
+    line = "0 1 * * * sync"
+    assert len({name(line), name("0 2 * * * sync"), name(line, host="web2"), name(line, user="joe")}) == 4
 
 
-@pytest.mark.parametrize("flags", [(), ("--owner", "git")])
-def test_a_file_that_was_printed_without_a_node_keeps_the_job_of_an_earlier_import(shell: Shell, tmp_path, flags):
-    (tmp_path / "a").write_text(LINE)
-    before = import_with_older_names(shell, tmp_path / "a")
-    shell.ok("apply", "-f", "-", stdin=print_without_node(shell, tmp_path / "a", *flags))
-    assert names(shell) == before
-
-
-def test_a_file_that_was_printed_without_a_node_makes_no_twin_of_a_job_with_the_newer_name(shell: Shell, tmp_path):
-    (tmp_path / "a").write_text(LINE)
-    shell.ok("crontab", "import", str(tmp_path / "a"), "--apply")
-    uids = list(shell.node.state.jobs)
-    planned = shell("plan", "-f", "-", stdin=print_without_node(shell, tmp_path / "a", "--owner", "git"))
-    assert "with only its owner changed" in planned.stderr
-    shell.ok("apply", "-f", "-", stdin=print_without_node(shell, tmp_path / "a"))
-    assert list(shell.node.state.jobs) == uids
+@pytest.mark.parametrize("command", ["sync", "sync-202601", "a-facade"])
+def test_a_new_name_is_never_taken_for_an_old_one(command):
+    names = [job["name"] for n in range(60) for job in convert(f"{n} * * * * {command}\n" * 2, Options("UTC")).jobs]
+    assert not any(map(digits_of_old_name, names))
