@@ -86,4 +86,4 @@ def test_a_file_moves_all_its_jobs_to_other_nodes_at_once_but_an_edit_does_not_p
     shell.ok("apply", "-f", "-", stdin=TOGETHER + 'nodes = ["n1"]')
     shell.ok("apply", "-f", "-", stdin=(TOGETHER + 'nodes = ["n1"]').replace('["n1"]', '["n2"]'))
     with SyncClient(shell.url) as client, pytest.raises(PeercronError, match="no node suits"):
-        client.jobs.put({"name": "c", "shell": "x", "together_on": "n1", "nodes": ["n1"]})
+        client.jobs.put("c", {"shell": "x", "together_on": "n1", "nodes": ["n1"]})
