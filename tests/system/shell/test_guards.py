@@ -232,6 +232,8 @@ def test_a_test_of_bash_is_a_guard_in_bash_and_an_error_in_dash(host, guard):
         "grep no flag > found && work 0",
         "../bin/test 1 && work 0",
         "! work 0 && work 0",
+        "! pidof 2 && exit 1; work 0",
+        "work 0 >/dev/null | flock -n busy work 0",
         "[ -e missing ]",
         "[ -e flag ] && [ -e missing ]",
         "[ -e missing ] && ([ -e flag ])",
@@ -272,6 +274,8 @@ def test_pgrep_finds_no_new_word_in_the_line(host):
     [
         "work",
         "flock lock work",
+        "flock -nE 75 lock work",
+        "! flock -n lock work",
         "pgrep work || work",
         "[ -e a ] && work || true",
         "[ -e a ] || exit 0; work",
