@@ -23,6 +23,7 @@ from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.nodes.workers import workers_of
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.runs.packed_runs import has_outcome, unpack_entry
+from peercron.core.reasons import parts_of
 from peercron.core.struct_rows import as_struct
 from peercron.first_use import dataclass
 from peercron.system.redaction.credentials import without_run_tokens
@@ -30,7 +31,7 @@ from peercron.system.text.control_characters import printable
 from peercron.system.text.error_lines import ErrorLine
 from peercron.units import counted, format_duration, span
 from peercron.views.name_lists import NAMES_SHOWN, first_names
-from peercron.views.problems.advice import repair_of_alert, with_unrepaired_flows
+from peercron.views.problems.advice import look_at_error_output, repair_of_alert, with_unrepaired_flows
 from peercron.views.problems.repair_texts import repair_text
 from peercron.views.problems.repairs import AskAdministrator, Look, SuggestedRepair, repair_view
 from peercron.views.runs.disconnected_attempts import confirm_down_advice, earliest_move_ms
@@ -126,6 +127,8 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     repair = repair_of_alert(state, problem.kind, problem.subject, context.now_ms or state.now_ms)
     steps, url = _next_steps(problem, *_read_on(state, context, problem, row), repair)
     view = repair_view(repair) if repair is not None else None
+    if problem.kind is ProblemKind.ERROR_OUTPUT:
+        return _of_error_output(context, problem, timezone)
     if problem.kind in OF_GROUPS:
         lines_of = _lost_worker_lines if problem.kind is ProblemKind.WORKERS_LOST else fault_lines
         lines = (f"since {since}", *lines_of(state, problem.subject))
@@ -139,12 +142,38 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     tail = without_run_tokens(final.output_tail if final is not None else row.last_line if row is not None else "")
     if run is not None and _is_large(run):  # the output of one shard would hide what the others say
         final, tail, row = None, "", row and replace(row, nodes="")
-    output = tuple([printable(line, keep="\t") for line in tail.rstrip().splitlines()[-OUTPUT_LINES:]])
-    error = error_line(tail, ERROR_CHARS_MAX) if row is not None and row.outcome == RunState.FAILED else ErrorLine()
+    errors = without_run_tokens(final.error_output) if final is not None else ""
+    output = _quoted(tail)
+    if hidden := [line for line in _quoted(errors) if line not in output]:
+        output = (*hidden, "...", *output)  # standard output has pushed these lines out
+    is_failed = row is not None and row.outcome == RunState.FAILED
+    error = _best_error_line(errors, tail) if is_failed else ErrorLine()
     closing = (*([f"last success: {local_time(success_ms, timezone)}"] if success_ms else []), *steps)
     node = name_of(state, final.member) if final is not None else nodes_in_words(row, ",") if row is not None else ""
     node = problem.subject if problem.kind in OF_NODES else node
     return Details(tuple(facts), timing, error.text, output, closing, url, node, view, error.is_error)
+
+
+def _of_error_output(context: Context, problem: OpenAlert, timezone: str) -> Details:
+    """Return the details from the problem alone. Its run may be gone, and that may have run on many nodes."""
+    text, node = without_run_tokens(problem.error_output), "".join(parts_of(problem.reason)[1:])
+    facts = [f"at {local_time(problem.last_ms, timezone)}: {sentence(problem.reason)}"]
+    facts += [f"the first time: {local_time(problem.since_ms, timezone)}"] * (problem.count > 1)
+    look, url = look_at_error_output(problem.run_id), context.link("run", problem.run_id)
+    closing = (f"you hear of this at most once a day; {look.note}", f"more: {look.command}", *filter(None, [url]))
+    error = error_line(text, ERROR_CHARS_MAX)
+    return Details(tuple(facts), None, error.text, _quoted(text), closing, url, node, repair_view(look), error.is_error)
+
+
+def _quoted(output: str) -> tuple[str, ...]:
+    """Return the last lines of an output as plain text."""
+    return tuple([printable(line, keep="\t") for line in output.rstrip().splitlines()[-OUTPUT_LINES:]])
+
+
+def _best_error_line(errors: str, output: str) -> ErrorLine:
+    """Return the error line of the error output, unless there is none, or only the whole output names an error."""
+    own, of_all = error_line(errors, ERROR_CHARS_MAX), error_line(output, ERROR_CHARS_MAX)
+    return own if own.is_error or (own.text and not of_all.is_error) else of_all
 
 
 def clipped(text: str, chars_max: int) -> str:

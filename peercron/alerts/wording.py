@@ -31,7 +31,8 @@ def title_of(notice: Notice) -> str:
     who = f"{thing_of(problem.kind)} {short_name(problem.subject)}"
     if notice.kind is NoticeKind.ENDED:
         return f"{who}: {event_of(notice)}: {sentence(notice.why)}"
-    return f"{'reminder: ' * (notice.kind is NoticeKind.REMINDER)}{who} {_event_in_detail(notice)}"
+    is_reminder = notice.kind is NoticeKind.REMINDER and problem.kind is not ProblemKind.ERROR_OUTPUT  # its text is new
+    return f"{'reminder: ' * is_reminder}{who} {_event_in_detail(notice)}"
 
 
 def title_of_subject(notices: Sequence[Notice]) -> str:

@@ -109,6 +109,8 @@ GAP_SLOTS_MAX = LEDGER_KEPT_PER_JOB - 1
 MISFIRE_REPLAY_MAX = 100
 
 OUTPUT_TAIL_BYTES_MAX = 2_048
+#: A line of a crontab reports this much of its standard error.
+ERROR_OUTPUT_BYTES_MAX = 1_024
 #: An output is kept in segments of this size: the first one, and the newest ones.
 OUTPUT_SEGMENT_BYTES = 1 << 20
 #: How much of an attempt's output is kept by default, and the range of `keep.attempt_output_max`.

@@ -92,6 +92,8 @@ class AttemptResult:
     has_filled_disk: bool = False
     #: Why a successful attempt has no `result`, although it has left one. Empty: it has not.
     result_dropped: str = ""
+    #: The end of the standard error, with `AttemptSpec.reports_error_output`.
+    error_output: str = ""
 
 
 def without_input(spec: AttemptSpec, now_ms: int) -> AttemptResult:

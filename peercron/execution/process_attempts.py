@@ -353,6 +353,8 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
         launch["processes"] = PROCESSES_MAX_MAX
     if spec.output_bytes_max:
         launch["output_bytes_max"] = spec.output_bytes_max
+    if spec.reports_error_output:
+        launch["reports_error_output"] = True
     if spec.success_codes:
         launch["success_codes"] = list(spec.success_codes)
     if spec.results is not None:
@@ -407,6 +409,7 @@ def _result(spec: AttemptSpec, message: dict[str, Any]) -> AttemptResult:
         finished_ms=message["finished_ms"],
         reason=message["reason"],
         output_tail=message["output_tail"],
+        error_output=message.get("error_output", ""),
         deadline_passed=message.get("deadline_passed", False),
         never_started=message.get("never_started", False),
         result=message.get("result", ""),

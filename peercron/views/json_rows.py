@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, overload
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.flows import ALONE
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
@@ -14,6 +15,7 @@ from peercron.core.model.runs import LIVE_RUN_STATES, Attempt, LedgerEntry, Run,
 from peercron.core.placement.colocations import colocation_key
 from peercron.core.placement.modes.turns import turn_order
 from peercron.core.placement.shard_actions import live_shards, shard_id
+from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.attempts.uncertain_attempts import disconnected_on, is_disconnected
 from peercron.core.queries.flows.elements import element_of
 from peercron.core.queries.flows.packed_flows import flow_of_slot
@@ -262,7 +264,13 @@ def job_view(state: ClusterState, job: Job, definition: jobs_api.JobDefinition) 
         "queued": sum(run.state is RunState.QUEUED for run in live),
         "last": ledger_view(state, last) if last else None,
         **_wait_view(state, live),
+        **_error_output_view(state, job),
     }
+
+
+def _error_output_view(state: ClusterState, job: Job) -> jobs_api.JobDetails:
+    problem = problem_of(state, ProblemKind.ERROR_OUTPUT, job.key)
+    return {} if problem is None or problem.is_past else {"error_output": error_line(problem.error_output).text}
 
 
 def _wait_view(state: ClusterState, live: list[Run]) -> jobs_api.JobDetails:

@@ -170,7 +170,8 @@ def _next(row: JobView, options: Options) -> str:
 def _state(row: JobView) -> str:
     if names := row.get("waits_for"):
         return f"{'paused, ' * row['paused']}waits for {names}"
-    return "paused" if row["paused"] else "running" if row["running"] else "active"
+    state = "paused" if row["paused"] else "running" if row["running"] else "active"
+    return state + ", wrote error output" * ("error_output" in row)
 
 
 def _last(row: JobView, options: Options) -> str:

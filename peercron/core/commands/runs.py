@@ -206,6 +206,8 @@ class AttemptFinished(Command):
     has_filled_disk: bool = since(7, default=False)
     #: Why a successful attempt cannot report its result. Empty: it can, or it has none.
     result_dropped: str = since(8, default="")
+    #: See `Attempt`.
+    error_output: str = since(8, default="")
 
 
 @command("pin_run", since=7)

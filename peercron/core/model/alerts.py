@@ -40,6 +40,7 @@ TOO_SLOW: Final = "s"
     token_expires=7,
     old_code=8,
     import_failed=8,
+    error_output=8,
 )
 class ProblemKind(StrEnum):
     """The kinds of problems that send alerts. `model.problem_kinds` declares the rest about them."""
@@ -83,6 +84,7 @@ class ProblemKind(StrEnum):
     TOKEN_EXPIRES = "token_expires"  # An access token expires within a week. The leader reports this.
     OLD_CODE = "old_code"  # Another node has a newer version of a module of this member. The leader reports this.
     IMPORT_FAILED = "import_failed"  # A member cannot import a Python module, or a job of the module is refused.
+    ERROR_OUTPUT = "error_output"  # A line of a crontab wrote to standard error. The leader reports only the end.
 
 
 #: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.
@@ -97,7 +99,7 @@ OF_DISKS: Final = (ProblemKind.DISK, ProblemKind.DISK_FULL)
 OF_QUEUES: Final = frozenset(kind for kind in ProblemKind if KINDS[kind].subject == "queue")
 #: Problems whose subject is a group of workers. Their `count` is the number of the workers that have them now.
 OF_GROUPS: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "group")
-#: Problems that open only when a node reports them.
+#: Problems that a node watches, and whose end it reports. All but ERROR_OUTPUT also open only by such a report.
 REPORTED: Final = frozenset(ProblemKind) - {
     ProblemKind.FAILED,
     ProblemKind.MISSED,
@@ -110,7 +112,9 @@ REPORTED: Final = frozenset(ProblemKind) - {
     *OF_GROUPS,
 }
 #: Problems whose `count` is the number of times that they happened. For the others it measures how bad they are.
-COUNTED: Final = frozenset({ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.UNFINISHED})
+COUNTED: Final = frozenset(
+    {ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.UNFINISHED, ProblemKind.ERROR_OUTPUT}
+)
 
 
 def problem_id(kind: ProblemKind, subject: str) -> str:
@@ -239,6 +243,10 @@ class OpenAlert:
     first_since_ms: int = since(7, default=0)
     #: For a failing job with a queue: ids of the items that have failed. The problem lasts while one is in the queue.
     items: tuple[int, ...] = since(8, default=())
+    #: For ERROR_OUTPUT: the text of the run `run_id`, which the state may drop before a notice is sent.
+    error_output: str = since(8, default="")
+    #: True: a later run has succeeded without error output. The problem only stays to hold back the next notice.
+    is_past: bool = since(8, default=False)
 
 
 def incident_of(problem: OpenAlert) -> tuple[ProblemKind, str, int]:

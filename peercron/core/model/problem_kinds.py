@@ -159,6 +159,7 @@ _BY_RANK: Final = (
     Kind("no_success", "job", "has not succeeded in time", "an overdue success", check="job_without_success"),
     Kind("flow_late", "job", "has a flow that takes too long", "a long flow", check="flow_late"),
     Kind("flapping", "job", "is flapping", "flapping", check="job_flapping"),
+    Kind("error_output", "job", "wrote error output", "error output", check="error_output"),
     Kind("dead_letters", "queue", "has dead letters", "dead letters", check="dead_letters"),
     Kind(
         "token_expires",

@@ -84,6 +84,8 @@ class Attempt:
     had_no_tail: bool = since(6, default=False)
     #: The names of the processes that have outlived the command, and that the live attempt waits for.
     waits_for: str = since(8, default="")
+    #: The end of the standard error, if the job reports it; see `queries.alerts.error_output`.
+    error_output: str = since(8, default="")
 
 
 @as_struct
@@ -121,6 +123,8 @@ class ShardCounts:
     cancelled: bool = False
     #: True: a result was dropped that differs from the one at `result_at`.
     results_differ: bool = since(6, default=False)
+    #: True: an ended shard has kept its error output.
+    has_error_output: bool = since(8, default=False)
 
 
 @as_struct

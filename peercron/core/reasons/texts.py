@@ -210,6 +210,7 @@ TEXTS: Final[dict[str, str]] = {
     "flapping_slow_runs": "{0} of the last {1} runs failed, or broke a limit of `expect`",
     "flapping_slow_flows": "{0} of the last {1} flows failed, or took longer than `flow.within`",
     "flapping_flows": "{0} of the last {1} flows failed; the last failure, in step {2}: {3}",
+    "error_output": "the run on {0} did not fail, but wrote to standard error",
     "over_paused": "the job was paused",
     "over_cluster_paused": "the cluster was paused",
     "over_edited": "the job was edited",

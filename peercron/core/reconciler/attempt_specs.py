@@ -77,6 +77,8 @@ class AttemptSpec:
     secrets: SecretValues | None = since(6, default=None)
     #: Why the attempt must fail without a start: it would lack some of its input. Empty: it has all.
     problem: str = since(8, default="")
+    #: True: the standard error gets a pipe of its own, and the attempt reports its end.
+    reports_error_output: bool = since(8, default=False)
 
     @property
     def outlives_session(self) -> bool:

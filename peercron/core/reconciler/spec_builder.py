@@ -15,6 +15,7 @@ from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
 from peercron.core.names import ANY_RESULT, JSON_PARAMS, ONE_RUN, UNCHECKED_PARAMS
 from peercron.core.placement.shard_actions import does_work_of_slot
+from peercron.core.queries.alerts.error_output import reports_error_output
 from peercron.core.queries.attempts.inputs import has_variable, inputs_of
 from peercron.core.queries.flows.elements import typed_params_json
 from peercron.core.queries.flows.signature_defaults import imported_names, taken_names, variables_for_report
@@ -92,6 +93,7 @@ def build_spec(
         output_bytes_max=_output_bytes_max(definition.keep),
         has_rate=definition.pool in state.pool_rates,
         problem=problem,
+        reports_error_output=reports_error_output(definition),
     )
 
 

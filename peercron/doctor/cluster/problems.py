@@ -6,7 +6,7 @@ from typing import Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
-from peercron.core.model.problem_kinds import KINDS, ONLY_AHEAD
+from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.alerts.stalled_jobs import is_by_calendar
@@ -53,7 +53,7 @@ def finding_of(state: ClusterState, problem: ListedProblem, since_ms: int, now_m
     repair = advice_for(state, problem, since_ms).repair
     severity = Severity.CRITICAL if kind.gravity == "critical" else Severity.WARNING
     return Finding(
-        severity=severity if problem.is_open and problem.kind not in ONLY_AHEAD else Severity.NOTE,
+        severity=severity if problem.is_open and problem.is_wrong else Severity.NOTE,
         check=kind.check if problem.is_open else UNDONE,
         where=f"{kind.subject} {problem.subject}",
         what=problem.with_notes(_what(state, problem, now_ms)),

@@ -142,6 +142,8 @@ def result_of(attempt: Attempt, report: dict[str, Any]) -> Ended:
     result = _result(attempt.key, attempt.started_ms, outcome, reason)
     if report.get("is_exit_cut"):
         result["is_exit_cut"] = True
+    if report.get("error_output"):
+        result["error_output"] = report["error_output"]
     if report.get("is_tracked"):
         result["is_tracked"] = True
     if report.get("has_filled_disk") and outcome != SUCCEEDED:

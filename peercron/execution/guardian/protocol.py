@@ -92,6 +92,8 @@ class Launch(TypedDict):
     crontab: NotRequired[bool]
     #: Its `limits`; see `core.model.task_kinds.CommandTask`.
     limits: NotRequired[str]
+    #: True: the standard error gets a pipe of its own, and the result has `error_output`.
+    reports_error_output: NotRequired[bool]
     #: The results of earlier steps, as a JSON object. Missing: the attempt is not a step of a flow, so its own result
     #: is not kept.
     results: NotRequired[str]
@@ -142,6 +144,8 @@ class Ended(TypedDict):
     finished_ms: int
     reason: str
     output_tail: str
+    #: The end of the standard error, if the launch has asked for it.
+    error_output: NotRequired[str]
     #: True: the attempt was ended because its own deadline (`until`) passed.
     deadline_passed: NotRequired[bool]
     #: True: it is certain that the attempt's command or Python job never began to run.
@@ -189,6 +193,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "kills_background": bool,
     "crontab": bool,
     "limits": str,
+    "reports_error_output": bool,
     "results": str,
     "lost_after_s": (int, float),
     "attempt": dict,

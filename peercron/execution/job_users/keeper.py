@@ -77,12 +77,16 @@ class Keeper:
         self._command = os.fork()
         if self._command == 0:
             os.close(start)
-            self._become_command(ChildPipes(go=go, input=given.input, output=given.output, error=given.error), keeper)
+            pipes = ChildPipes(
+                go=go, input=given.input, output=given.output, error=given.error, error_output=given.error_output
+            )
+            self._become_command(pipes, keeper)
         self._memory.start(self._command)
         self._death_signal.protect(self._command)
         os.write(start, b"!")
-        for descriptor in (go, start, given.input, given.output, given.error):
-            os.close(descriptor)
+        for descriptor in (go, start, given.input, given.output, given.error, given.error_output):
+            if descriptor >= 0:
+                os.close(descriptor)
         linux.set_oom_score("-900")  # when memory runs out, the kernel must kill the job, not its keeper
 
     def _become_command(self, pipes: ChildPipes, keeper: int) -> NoReturn:

@@ -31,6 +31,12 @@ class Descriptors(NamedTuple):
     report: int
     #: See `GuardianContext.lock`.
     lock: int
+    #: See `ChildPipes.error_output`. -1 is not sent.
+    error_output: int = -1
+
+    @property
+    def numbers(self) -> list[int]:
+        return [number for number in self if number >= 0]
 
 
 class Report(TypedDict, total=False):

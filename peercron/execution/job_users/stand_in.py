@@ -60,7 +60,9 @@ class KeeperLink:
         signal.set_wakeup_fd(-1)
         linux.set_name("peercron-user")
         descriptors = Descriptors(input=0, output=1, error=error_pipe, report=self._write_end, lock=self._lock)
-        linux.close_all_but(2, *descriptors)
+        if launch.get("reports_error_output"):
+            descriptors = descriptors._replace(error_output=2)
+        linux.close_all_but(2, *descriptors.numbers)
         sent = launch | {"user": self._user}
         for key in ("environ", "env_file", "secrets", "input"):
             cast("dict[str, object]", sent).pop(key, None)
@@ -70,9 +72,9 @@ class KeeperLink:
             with suppress(OSError):
                 connection.send(b"!")
 
-        socket.send_fds(connection, [b"!"], descriptors)
+        socket.send_fds(connection, [b"!"], descriptors.numbers)
         signal.signal(signal.SIGTERM, pass_on)
-        for descriptor in (2, *descriptors):
+        for descriptor in {2, *descriptors.numbers}:
             os.close(descriptor)
         connection.settimeout(None)
         with suppress(OSError):

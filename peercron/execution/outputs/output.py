@@ -9,7 +9,12 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock, SystemClock
-from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_SEGMENT_BYTES, OUTPUT_TAIL_BYTES_MAX
+from peercron.core.limits import (
+    ATTEMPT_OUTPUT_BYTES,
+    ERROR_OUTPUT_BYTES_MAX,
+    OUTPUT_SEGMENT_BYTES,
+    OUTPUT_TAIL_BYTES_MAX,
+)
 from peercron.execution.constants import OUTPUT_CHUNK_BYTES
 from peercron.execution.outputs.pieces import read_pieces, size_of
 from peercron.execution.outputs.segments import REST_IS_LOST, SegmentWriter
@@ -36,6 +41,33 @@ assert SEARCHED_BYTES_MAX <= END_BYTES_MAX, "the error line is searched in bytes
 assert OUTPUT_CHUNK_BYTES <= END_BYTES_MAX
 
 
+class _End:
+    """The last SEARCHED_BYTES_MAX bytes of a stream, and the size of the whole stream."""
+
+    def __init__(self) -> None:
+        self.data = bytearray()
+        self.size = 0
+
+    @property
+    def has_text(self) -> bool:
+        return bool(self.data.strip())
+
+    def add(self, chunk: bytes) -> None:
+        self.size += len(chunk)
+        if len(chunk) >= SEARCHED_BYTES_MAX:  # a buffer that grows and shrinks would fault its pages in each time
+            self.data[:] = memoryview(chunk)[-SEARCHED_BYTES_MAX:]
+        else:
+            self.data += chunk
+            del self.data[:-SEARCHED_BYTES_MAX]
+
+    def text(self, limit: int, *, error_line_from: _End | None) -> str:
+        """Return `text_tail` of the stream. If that is cut, it keeps the error line of `error_line_from`."""
+        tail = text_tail(bytes(self.data), before=self.size - len(self.data), limit=limit)
+        if error_line_from is None or not split_tail(tail)[0]:
+            return tail
+        return _with_error_line(tail, error_line_from.data.decode(errors="replace"), limit)
+
+
 class Output:
     """The output of one attempt, of which `bytes_max` are kept (0: the default). The first byte creates its file.
 
@@ -46,29 +78,33 @@ class Output:
     def __init__(self, path: str, bytes_max: int = 0, clock: Clock | None = None) -> None:
         self._writer = SegmentWriter(path, bytes_max or ATTEMPT_OUTPUT_BYTES)
         self._clock = clock or SystemClock()
-        self._end = bytearray()
-        self._size = 0
+        self._end, self._end_of_errors = _End(), _End()
         self.error = ""
         self._backlog: Backlog | None = None
         self._tried_ms = 0
         #: The `error` of a backlog that has dropped bytes.
         self._lasting_error = ""
+        #: Each stream is masked by itself, because the other one can come between two parts of a secret.
         self._stream: MaskedStream | None = None
+        self._error_stream: MaskedStream | None = None
 
     def hide(self, mask: Mask) -> None:
         """Mask these secrets in all that is written from now on."""
-        self._stream = MaskedStream(mask) if mask else None
+        self._stream, self._error_stream = (MaskedStream(mask), MaskedStream(mask)) if mask else (None, None)
 
     def write(self, chunk: bytes) -> None:
         self._keep(chunk if self._stream is None else self._stream.feed(chunk))
 
+    def write_error(self, chunk: bytes) -> None:
+        """Write bytes of a standard error that has a pipe of its own."""
+        self._keep_error(chunk if self._error_stream is None else self._error_stream.feed(chunk))
+
+    def _keep_error(self, chunk: bytes) -> None:
+        self._end_of_errors.add(chunk)
+        self._keep(chunk)
+
     def _keep(self, chunk: bytes) -> None:
-        self._size += len(chunk)
-        if len(chunk) >= SEARCHED_BYTES_MAX:  # a buffer that grows and shrinks would fault its pages in each time
-            self._end[:] = memoryview(chunk)[-SEARCHED_BYTES_MAX:]
-        else:
-            self._end += chunk
-            del self._end[:-SEARCHED_BYTES_MAX]
+        self._end.add(chunk)
         if chunk:
             self._write(chunk, self._clock.wall_ms())
 
@@ -78,7 +114,7 @@ class Output:
                 self._writer.write(chunk, now_ms)
             except OSError as error:
                 self.error, self._tried_ms = error.strerror or "input/output error", now_ms
-                self._backlog, chunk = Backlog(self._writer), chunk[self._writer.size - self._size :]
+                self._backlog, chunk = Backlog(self._writer), chunk[self._writer.size - self._end.size :]
             else:
                 return
         self._backlog.add(chunk, now_ms)
@@ -98,9 +134,10 @@ class Output:
 
     def finish(self) -> None:
         """Write what masking has held back, and close the files."""
-        if self._stream is not None:
+        if self._stream is not None and self._error_stream is not None:
             self._keep(self._stream.feed(b"", is_last=True))
-            self._stream = None
+            self._keep_error(self._error_stream.feed(b"", is_last=True))
+            self._stream = self._error_stream = None
         self._catch_up()
         if self._backlog is not None:
             self._backlog = None
@@ -110,11 +147,13 @@ class Output:
 
     def tail(self, *, has_failed: bool = False) -> str:
         """Return the end of the output as text; see `text_tail`. The tail of a failure always has the error line."""
-        kept = bytes(self._end)
-        tail = text_tail(kept, before=self._size - len(kept))
-        if not has_failed or not split_tail(tail)[0]:
-            return tail
-        return _with_error_line(tail, kept.decode(errors="replace"), OUTPUT_TAIL_BYTES_MAX)
+        searched = self._end_of_errors if self._end_of_errors.has_text else self._end
+        return self._end.text(OUTPUT_TAIL_BYTES_MAX, error_line_from=searched if has_failed else None)
+
+    def error_tail(self) -> str:
+        """Return the end of what `write_error` got, with its error line. Empty: it got only white space."""
+        errors = self._end_of_errors
+        return errors.text(ERROR_OUTPUT_BYTES_MAX, error_line_from=errors) if errors.has_text else ""
 
 
 def read_end(path: os.PathLike[str]) -> tuple[bytes, int]:

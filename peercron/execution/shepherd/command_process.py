@@ -60,41 +60,59 @@ class StartPipe:
             self._write_end = -1
 
 
-class OutputPipe:
-    """The pipe with the standard output and the standard error of the command."""
+class OutputPipes:
+    """The pipes with the standard output and the standard error of the command.
+
+    Both share one pipe, which keeps their order, unless the launch has `reports_error_output`.
+    """
 
     def __init__(self, selector: selectors.BaseSelector) -> None:
         self._selector = selector
-        self.read_end = -1
-        #: True: the shepherd listens, and the output has not ended.
-        self.is_open = False
+        #: That of the standard output comes first.
+        self.read_ends: list[int] = []
+        #: Those on which the shepherd listens, and whose output has not ended.
+        self.open_ends: list[int] = []
 
-    def listen(self, on_readable: Callable[[], object]) -> None:
-        self.is_open = True
-        os.set_blocking(self.read_end, False)
-        self._selector.register(self.read_end, selectors.EVENT_READ, lambda _: on_readable())
+    def create(self, launch: Launch) -> list[int]:
+        """Create the pipes, and return their write ends, which the caller must close."""
+        pipes = [os.pipe2(os.O_CLOEXEC) for _ in range(2 if launch.get("reports_error_output") else 1)]
+        self.read_ends = [read_end for read_end, _ in pipes]
+        return [write_end for _, write_end in pipes]
 
-    def read_into(self, output: Output) -> bool:
+    def listen(self, on_readable: Callable[[int], object]) -> None:
+        """`on_readable` gets the read end."""
+        self.open_ends = list(self.read_ends)
+        for read_end in self.read_ends:
+            os.set_blocking(read_end, False)
+            self._selector.register(read_end, selectors.EVENT_READ, lambda _, end=read_end: on_readable(end))
+
+    def read_into(self, output: Output, read_end: int) -> bool:
         """Read one chunk. Returns False if no output is waiting, or if the output has ended."""
-        if not self.is_open:
+        if read_end not in self.open_ends:
             return False
         try:
-            chunk = os.read(self.read_end, OUTPUT_CHUNK_BYTES)
+            chunk = os.read(read_end, OUTPUT_CHUNK_BYTES)
         except BlockingIOError:
             return False
         if not chunk:
-            self._selector.unregister(self.read_end)
-            self.is_open = False
-        output.write(chunk)
-        return self.is_open
+            self._selector.unregister(read_end)
+            self.open_ends.remove(read_end)
+        write = output.write if read_end == self.read_ends[0] else output.write_error
+        write(chunk)
+        return bool(chunk)
 
     def finish(self, output: Output) -> None:
-        """Read what waits in the pipe, and finish the output."""
-        capacity = fcntl.fcntl(self.read_end, fcntl.F_GETPIPE_SZ) if self.is_open else 0
-        for _ in range(max(PIPE_BYTES_MAX, capacity) // OUTPUT_CHUNK_BYTES + 1):
-            if not self.read_into(output):
-                break
+        """Read what waits in the pipes, and finish the output."""
+        for read_end in tuple(self.open_ends):
+            capacity = fcntl.fcntl(read_end, fcntl.F_GETPIPE_SZ)
+            for _ in range(max(PIPE_BYTES_MAX, capacity) // OUTPUT_CHUNK_BYTES + 1):
+                if not self.read_into(output, read_end):
+                    break
         output.finish()
+
+    def close(self) -> None:
+        while self.read_ends:
+            os.close(self.read_ends.pop())
 
 
 class ErrorPipe:
@@ -129,7 +147,7 @@ class CommandProcess:
         #: The reason after an error of the system during the start. Empty: there was none.
         self.why_not_started = ""
         self.start_pipe = StartPipe(held=held)
-        self.output_pipe = OutputPipe(selector)
+        self.output_pipes = OutputPipes(selector)
         self.error_pipe = ErrorPipe(selector)
         #: The socket to the process, if it is a class process.
         self.class_socket: LineSocket | None = None
@@ -139,26 +157,31 @@ class CommandProcess:
 
     def spawn(self, launch: Launch, context: GuardianContext, death_signal: DeathSignal) -> bool:
         """Start the command without a fork. Returns False if it has not started."""
-        read_end, output = os.pipe2(os.O_CLOEXEC)
+        outputs = self.output_pipes.create(launch)
         try:
             self.pid = spawn_command(
-                launch, mark=self.mark, output=output, death_signal=death_signal, oom_score=context.oom_score
+                launch,
+                mark=self.mark,
+                outputs=(outputs[0], outputs[-1]),
+                death_signal=death_signal,
+                oom_score=context.oom_score,
             )
         except CannotSpawn:
-            os.close(read_end)
+            self.output_pipes.close()
             return False
         finally:
-            os.close(output)
-        self.output_pipe.read_end, self.error_pipe.is_exec_over = read_end, True
+            for output in outputs:
+                os.close(output)
+        self.error_pipe.is_exec_over = True
         return True
 
     def fork(self, launch: Launch, context: GuardianContext, mask: Mask, on_line: Callable[[bytes], None]) -> None:
         """Fork the process, which then waits for `start_pipe`. `on_line` gets the messages of a class process."""
         go, start = os.pipe2(os.O_CLOEXEC)
-        self.output_pipe.read_end, output = os.pipe2(os.O_CLOEXEC)
+        outputs = self.output_pipes.create(launch)
         self.error_pipe.read_end, error = os.pipe2(os.O_CLOEXEC)
         shepherd, stdin = os.getpid(), -1
-        if launch["user"] or self.keeper:
+        for output in outputs if launch["user"] or self.keeper else ():
             os.fchmod(output, OUTPUT_PIPE_MODE)
         if launch["worker"]:
             stdin = self._open_class_socket(on_line)
@@ -172,7 +195,7 @@ class CommandProcess:
             run_command(
                 launch,
                 mark=self.mark,
-                pipes=ChildPipes(go=go, input=stdin, output=output, error=error),
+                pipes=ChildPipes(go=go, input=stdin, output=outputs[0], error=error, error_output=(*outputs, -1)[1]),
                 shepherd=shepherd,
                 context=context,
                 container=self.container,
@@ -180,7 +203,7 @@ class CommandProcess:
             )
         if self.container is not None:
             self.container.runner = self.pid
-        for end in (go, output, error, *([stdin] if stdin >= 0 else [])):
+        for end in (go, *outputs, error, *([stdin] if stdin >= 0 else [])):
             os.close(end)
         self.start_pipe.connect(start)
 
@@ -198,6 +221,7 @@ class CommandProcess:
 
     def close(self) -> None:
         self.start_pipe.close()
-        for pipe in (self.output_pipe.read_end, self.error_pipe.read_end, self.keeper.reports if self.keeper else -1):
+        self.output_pipes.close()
+        for pipe in (self.error_pipe.read_end, self.keeper.reports if self.keeper else -1):
             if pipe >= 0:
                 os.close(pipe)

@@ -46,6 +46,8 @@ class ChildPipes(NamedTuple):
     output: int
     #: Receives the error as JSON if the command cannot be started. Closes without data when the command runs.
     error: int
+    #: Standard error alone. -1: it goes to `output`.
+    error_output: int = -1
 
 
 def run_command(
@@ -105,7 +107,7 @@ def _report_error(pipe: int, message: str, code: int) -> None:
 def _replace_streams(pipes: ChildPipes) -> None:
     os.dup2(os.open(os.devnull, os.O_RDONLY) if pipes.input < 0 else pipes.input, 0)
     os.dup2(pipes.output, 1)
-    os.dup2(pipes.output, 2)
+    os.dup2(pipes.output if pipes.error_output < 0 else pipes.error_output, 2)
 
 
 def _die_with(parent: int) -> None:

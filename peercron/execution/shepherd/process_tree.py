@@ -139,20 +139,20 @@ class ProcessGroups:
         self._signals.protect(())
 
 
-def stay_with_background(output: int) -> None:
-    """Wait until no background process is left. `output` is the pipe that these processes write to, or -1.
+def stay_with_background(*outputs: int) -> None:
+    """Wait until no background process is left. `outputs` are the pipes that these processes write to.
 
     Without the shepherd, they would become children of the guardian, which ends children that it does not know. The
     shepherd also reads and drops their output, so that they neither block nor get SIGPIPE.
 
     Closes all other descriptors. This releases the guardian's lock, so that the node can be restarted meanwhile.
     """
-    linux.close_all_but(0, 1, 2, output)
+    linux.close_all_but(0, 1, 2, *outputs)
     linux.set_name("peercron-keep")
     selector = selectors.DefaultSelector()
     child_exits = host_processes.child_exit_pipe()
     selector.register(child_exits, selectors.EVENT_READ)
-    if output >= 0:
+    for output in outputs:
         selector.register(output, selectors.EVENT_READ)
     while _reap_background():
         for key, _ in selector.select():

@@ -187,7 +187,7 @@ class ServedAttempt:
         `of_background` is `CommandEnd.failure`.
         """
         end = self.end
-        command.output_pipe.finish(self.output)
+        command.output_pipes.finish(self.output)
         if self.memory.end():
             self.fail_for_memory()
         is_exit_cut = end.job is not None and status != end.job.code << 8
@@ -219,6 +219,7 @@ class ServedAttempt:
             "failure": failure,
             "code": code,
             "output_tail": output_tail,
+            **({"error_output": errors} if (errors := self.output.error_tail()) else {}),
             "output_lost": self.output.error,
             **self.start.take_message(),
             "never_started": self.start.never_started,

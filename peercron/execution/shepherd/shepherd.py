@@ -158,7 +158,7 @@ class Shepherd:
         if tree.is_released:
             if self._own.death_signal:
                 self._own.death_signal.protect(0)
-            stay_with_background(command.output_pipe.read_end if command.output_pipe.is_open else -1)
+            stay_with_background(*command.output_pipes.open_ends)
             self._files.remove(is_in_use=False)
             return False
         self._close()
@@ -226,14 +226,14 @@ class Shepherd:
             return False
         self._attempt.start.never_started = False
         self._write_record()  # now with the command's pid
-        self._command.output_pipe.listen(self._read_output)
+        self._command.output_pipes.listen(self._read_output)
         self._note_start()
         return True
 
     def _fork_command(self) -> None:
         command, attempt = self._command, self._attempt
         command.fork(attempt.launch, self._context, attempt.mask, self._handle_class_process_line)
-        command.output_pipe.listen(self._read_output)
+        command.output_pipes.listen(self._read_output)
         self._on_readable(command.error_pipe.read_end, self._read_exec_result)
         self._write_record()
         attempt.memory.start(command.pid)
@@ -282,15 +282,17 @@ class Shepherd:
         if self._own.death_signal and self._command.container is None:
             self._attempt.groups.start()
 
-    def _read_output(self) -> None:
-        self._command.output_pipe.read_into(self._attempt.output)
+    def _read_output(self, read_end: int) -> None:
+        self._command.output_pipes.read_into(self._attempt.output, read_end)
 
     # Job classes, which run in class processes.
 
     def _assign(self, launch: Launch) -> None:
         """Give the waiting class process its attempt. From now on this shepherd serves that attempt."""
         command, waiting = self._command, self._attempt
-        command.output_pipe.finish(waiting.output)  # what the process wrote while it waited is not the attempt's output
+        command.output_pipes.finish(
+            waiting.output
+        )  # what the process wrote while it waited is not the attempt's output
         waiting.groups.release()
         attempt = self._attempt = ServedAttempt(launch, self._context, waiting.launch if launch.get("reuse") else None)
         # If the class process could not start, the attempt ends for the same reason.

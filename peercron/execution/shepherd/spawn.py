@@ -38,10 +38,12 @@ def can_spawn(launch: Launch) -> bool:
     return not (launch["worker"] or launch["held"] or launch["user"] or launch.get("memory") or "container" in launch)
 
 
-def spawn_command(launch: Launch, *, mark: str, output: int, death_signal: DeathSignal, oom_score: str | None) -> int:
+def spawn_command(
+    launch: Launch, *, mark: str, outputs: tuple[int, int], death_signal: DeathSignal, oom_score: str | None
+) -> int:
     """Start the command and return its pid. Raises CannotSpawn.
 
-    `output` is the descriptor for its standard output and standard error. `mark` is the value of PEERCRON_MARK, by
+    `outputs` are the descriptors for its standard output and standard error. `mark` is the value of PEERCRON_MARK, by
     which `leftover_processes` recognizes the process. `oom_score` is the oom_score_adj of the command.
     """
     with contextlib.ExitStack() as stack:
@@ -59,7 +61,7 @@ def spawn_command(launch: Launch, *, mark: str, output: int, death_signal: Death
             set_time_slice(DEFAULT_NS)
             argv = program_of(launch)
             path = _find(argv[0], environment["PATH"])
-            pid = _spawner().spawn(path, argv, environment, (stdin, output, output))
+            pid = _spawner().spawn(path, argv, environment, (stdin, *outputs))
         except Exception as error:
             raise CannotSpawn from error
         # After `protect`, the kernel kills the command if this process dies. Until then, the guardian does that.

@@ -18,6 +18,7 @@ class Alert(TypedDict):
     last_line: the error line of that run; empty: there is none
     repair: missing: there is none
     covered_by: the subject of another problem that says it all; missing: there is none
+    mild: this is error output that names no error, so it changes no verdict or exit code; missing: false
     told: channels that have been notified
     waiting: channels that will be notified soon
     """
@@ -33,6 +34,7 @@ class Alert(TypedDict):
     last_line: str
     repair: NotRequired[RepairView]
     covered_by: NotRequired[str]
+    mild: NotRequired[bool]
     told: list[str]
     waiting: list[str]
 

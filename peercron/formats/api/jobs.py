@@ -83,6 +83,7 @@ class JobDetails(TypedDict):
     line: NotRequired[list[str]]
     in_words: NotRequired[str]
     waits_for: NotRequired[str]
+    error_output: NotRequired[str]
     notes: NotRequired[list[str]]
 
 
@@ -99,6 +100,7 @@ class JobView(JobDefinition, JobDetails, PauseView, ChangeView):
     next: the next slot; null: the job or the cluster is paused, nothing is due, or the leader has not computed it yet
     last: outcome of its last slot
     waits_for: the processes that have outlived the command of a run, which waits for them; missing: there are none
+    error_output: the error line of a crontab's line that has written to standard error; missing: it has not
     incumbent: the node that runs the job, in mode standby
     line: the nodes whose turns are next, in mode turns
     in_words: the schedule in plain English; missing if the job has no time-based trigger

@@ -19,6 +19,7 @@ from peercron.core.commands.workers import WorkerReport
 from peercron.core.limits import (
     ATTACHED_PROCESSES_MAX,
     CLOCK_BOUND_MS,
+    ERROR_OUTPUT_BYTES_MAX,
     FILE_FINGERPRINTS_MAX,
     HEALTH_DETAIL_LENGTH_MAX,
     HEALTH_REPORTS_MAX,
@@ -120,6 +121,7 @@ def _checked_end(end: AttemptFinished, attempt: Attempt, now_ms: int, *, is_call
         return AttemptFinished(end.run_id, end.token, AttemptState.FAILED, now_ms, reason=reason, output_tail=tail)
     started_ms = _possible_ms(end.started_ms, attempt, now_ms) if end.started_ms > 0 else end.started_ms
     finished_ms = max(_possible_ms(end.finished_ms, attempt, now_ms), attempt.started_ms or started_ms)
+    end = replace(end, error_output=end.error_output[-ERROR_OUTPUT_BYTES_MAX:])
     reason, end = end.reason[:REASON_LENGTH_MAX], replace(end, result_dropped=end.result_dropped[:REASON_LENGTH_MAX])
     return replace(end, started_ms=started_ms, finished_ms=finished_ms, reason=reason, output_tail=tail, result=result)
 

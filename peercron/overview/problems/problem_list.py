@@ -84,7 +84,9 @@ async def problems_of(node: NodePort, slow: Sequence[str], since_ms: int, now_ms
 
 async def verdict_for(node: NodePort, found: ProblemList) -> ClusterVerdict:
     """Return how the cluster is doing, as this node sees it."""
-    samples = {each.kind: each async for each in iterate_cooperatively(found.problems) if each.is_open}
+    samples = {
+        each.kind: each async for each in iterate_cooperatively(found.problems) if each.is_open and not each.is_mild
+    }
     status = node.status()
     are_well = status["healthy"] and not node.state.awaited_grace_ms
     return verdict_of(samples.values(), has_leader=status["leader"] is not None, members_are_well=are_well)

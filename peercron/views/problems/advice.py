@@ -81,6 +81,8 @@ def _advice(state: ClusterState, problem: ListedProblem, since_ms: int) -> Advic
     job = _job(state, problem.subject)
     if job is None:
         return Advice()
+    if problem.kind == ProblemKind.ERROR_OUTPUT:
+        return Advice(look_at_error_output(problem.run_id))
     unrepaired = unrepaired_flows_of(state, job, problem)
     if problem.kind == ProblemKind.FLOW_LIMIT and problem.alert is not None:
         return Advice(repair_of_limit(state, problem.alert, unrepaired))
@@ -95,6 +97,10 @@ def _advice(state: ClusterState, problem: ListedProblem, since_ms: int) -> Advic
     if problem.kind in (ProblemKind.LONG, ProblemKind.FLAPPING) and problem.run_id:
         return Advice(Look(run=problem.run_id))
     return Advice(Look(job=job.key))
+
+
+def look_at_error_output(run_id: str) -> Look:
+    return Look(run=run_id, note='if it is harmless, add 2>&1 to the command, or put MAILTO="" above the line')
 
 
 def repair_of_alert(state: ClusterState, kind: ProblemKind, subject: str, now_ms: int) -> SuggestedRepair | None:

@@ -32,6 +32,7 @@ AWAY: Final = "away"
 #: Some of the notes of a problem.
 LATER_SUCCESS: Final = "a later slot succeeded"
 NOT_MADE_UP: Final = "a later success does not make up for it"
+NONE_SINCE: Final = "a later run wrote none"
 RUNS_AGAIN: Final = "runs again now"
 _OF_JOBS: Final = frozenset(kind.name for kind in KINDS.values() if kind.subject == "job")
 _WITH_ERROR: Final = frozenset({ProblemKind.FAILED, ProblemKind.FLOW, ProblemKind.FLAPPING})
@@ -85,9 +86,18 @@ class ListedProblem(NamedTuple):
         return self.standing is Standing.OPEN
 
     @property
+    def is_mild(self) -> bool:
+        """Return whether this is error output that names no error, such as the progress meter of curl.
+
+        Views name such a problem, but it changes neither the verdict nor an exit code.
+        """
+        alert = self.alert if self.kind == ProblemKind.ERROR_OUTPUT else None
+        return alert is not None and not error_line(alert.error_output).is_error
+
+    @property
     def is_wrong(self) -> bool:
         """Return whether the problem counts for the exit code of `report`."""
-        return self.awaits_retry or (self.is_open and self.kind not in ONLY_AHEAD)
+        return self.awaits_retry or (self.is_open and self.kind not in ONLY_AHEAD and not self.is_mild)
 
     @property
     def is_of_job(self) -> bool:
@@ -111,6 +121,8 @@ def wording_of(kind: str) -> Wording:
 
 def error_of(state: ClusterState, problem: ListedProblem, chars_max: int = ERROR_LINE_LENGTH_MAX) -> ErrorLine:
     """Return the error line of a problem's run. Problems share a cause only if equal lines have `is_error`."""
+    if problem.kind == ProblemKind.ERROR_OUTPUT and problem.alert is not None:
+        return error_line(problem.alert.error_output, chars_max)
     if problem.kind not in _WITH_ERROR or not problem.run_id:
         return ErrorLine()
     run, row = find_run(state, problem.run_id), problem.row
@@ -133,7 +145,7 @@ def verdict_of(problems: Iterable[ListedProblem], *, has_leader: bool, members_a
     """Return how the cluster is doing. The consensus notices a lost member before the state has its problem."""
     if not has_leader:
         return "no_leader"
-    kinds = {problem.kind for problem in problems if problem.standing is Standing.OPEN}
+    kinds = {problem.kind for problem in problems if problem.is_open and not problem.is_mild}
     if ProblemKind.NOT_PLANNING in kinds or ProblemKind.TIME_AHEAD in kinds:
         return "not_planning"
     if not members_are_well or kinds - _OF_JOBS - OF_QUEUES - ONLY_AHEAD:

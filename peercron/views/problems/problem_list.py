@@ -32,6 +32,7 @@ from peercron.views.problems.problem import (
     AWAY,
     DISCONNECTED,
     LATER_SUCCESS,
+    NONE_SINCE,
     NOT_MADE_UP,
     RUNS_AGAIN,
     STOPPED,
@@ -231,8 +232,10 @@ def problem_of_alert(state: ClusterState, alert: OpenAlert, known: Open) -> List
         since_ms=alert.since_ms,
         last_ms=alert.last_ms,
         reason=reason,
+        standing=Standing.OVER if alert.is_past else Standing.OPEN,
         times=times,
         run_id=alert.run_id,
+        notes=(NONE_SINCE,) * alert.is_past,
         covered_by=_covering(state, alert, known),
         alert=alert,
     )
@@ -250,7 +253,7 @@ def _covering(state: ClusterState, alert: OpenAlert, known: Open) -> ListedProbl
     if alert.kind is ProblemKind.FLOW:
         step = state.jobs.get(alert.run_id.partition("/")[0])
         key = alert.step or (step.key if step is not None else "")
-    elif alert.kind in FOLLOW_FROM_FAILURES:
+    elif alert.kind in (*FOLLOW_FROM_FAILURES, ProblemKind.ERROR_OUTPUT):
         key = alert.subject
     else:
         return None

@@ -203,12 +203,14 @@ class ShepherdInManualTime:
             while data := _read(end):
                 self._record(receiver, json.loads(data))
 
-    def _spawn(self, launch: Launch, *, mark: str, output: int, death_signal: object, oom_score: str | None) -> int:
+    def _spawn(
+        self, launch: Launch, *, mark: str, outputs: tuple[int, int], death_signal: object, oom_score: str | None
+    ) -> int:
         if not self.can_spawn:
             raise CannotSpawn
         assert (death_signal, oom_score) == (self.death_signal, None)
         self.spawned = launch["variables"] | {"mark": mark}
-        self.output = os.dup(output)
+        self.output = os.dup(outputs[0])
         return COMMAND
 
     def _fork(self) -> int:
@@ -230,7 +232,7 @@ class ShepherdInManualTime:
             self._record("kernel", signum)
 
     def _stay(self, output: int) -> None:
-        assert output == self.shepherd._command.output_pipe.read_end
+        assert output == self.shepherd._command.output_pipes.read_ends[0]
         self.kept_background += 1
 
 

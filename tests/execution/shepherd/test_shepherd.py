@@ -176,7 +176,7 @@ def test_a_process_that_goes_on_writing_does_not_delay_the_report(
     attempt, read, sizes = start(), os.read, []
 
     def read_endless(descriptor: int, size: int) -> bytes:
-        if descriptor != attempt.shepherd._command.output_pipe.read_end or attempt.time.now_s < 5.0:
+        if descriptor != attempt.shepherd._command.output_pipes.read_ends[0] or attempt.time.now_s < 5.0:
             return read(descriptor, size)
         sizes.append(size)
         assert sum(sizes) <= 2 << 20
@@ -226,7 +226,7 @@ def test_a_forked_child_gets_its_ends_of_the_pipes_and_its_input(start: Start, m
     assert os.read(pipes.input, 9) == b"x"
     assert os.read(pipes.go, 9) == b"", "the child has closed its copy of the shepherd's end"
     for its, shepherds_end in (
-        (pipes.output, attempt.shepherd._command.output_pipe.read_end),
+        (pipes.output, attempt.shepherd._command.output_pipes.read_ends[0]),
         (pipes.error, attempt.shepherd._command.error_pipe.read_end),
     ):
         os.write(its, b"text")

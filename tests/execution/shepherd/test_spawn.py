@@ -72,7 +72,7 @@ def test_a_command_inherits_its_own_settings_and_not_those_of_the_shepherd(
     death_signal: Any = FakeDeathSignal()
     open_files = os.listdir("/proc/self/fd")
     order = launch("k", argv=["/bin/x", "y"], cwd=str(tmp_path), variables={"A": "1"}, **more)
-    assert spawn_command(order, mark="m", output=99, death_signal=death_signal, oom_score="0") == 7
+    assert spawn_command(order, mark="m", outputs=(99, 99), death_signal=death_signal, oom_score="0") == 7
     started = ("/bin/x", ["/bin/x", "y"], "1", str(tmp_path), stdin, 99, 99)
     assert spawner.log == ["0", DEFAULT_NS, started, SHORT_NS, "-900"]
     assert (os.getcwd(), os.listdir("/proc/self/fd"), death_signal.protected) == ("/", open_files, [7])
@@ -84,7 +84,7 @@ def test_a_command_that_cannot_be_spawned_changes_nothing(spawner: FakeSpawner, 
     open_files = os.listdir("/proc/self/fd")
     order = launch("k", argv=["/bin/x"], cwd=str(tmp_path))
     with pytest.raises(CannotSpawn):
-        spawn_command(order, mark="m", output=99, death_signal=death_signal, oom_score=None)
+        spawn_command(order, mark="m", outputs=(99, 99), death_signal=death_signal, oom_score=None)
     assert spawner.log == [DEFAULT_NS, SHORT_NS]
     assert (os.getcwd(), os.listdir("/proc/self/fd"), death_signal.protected) == ("/", open_files, [])
 

@@ -36,7 +36,10 @@ def alert() -> None:
 @alert.command("list")
 @common()
 def list_alerts() -> int:
-    """List the open problems, the oldest first. Exit code 5 if there are any, except tokens that expire soon."""
+    """List the open problems, the oldest first.
+
+    Exit code 5 if there are any, except tokens that expire soon, and error output that names no error.
+    """
     options = options_of()
     answer = options.get(routes.LIST_ALERTS)
     # A problem whose job has succeeded since is only shown to people, because it does not count for the exit code.
@@ -62,7 +65,7 @@ def list_alerts() -> int:
         print_message(options, f"silent until {options.zone.phrase(silence['until'])}: {silence['pattern']}{why}")
     if options.for_people:
         print_message(options, f"alerts about the cluster go to {', '.join(answer['cluster']) or 'nobody'}")
-    has_alerts = any(row["problem"] not in ONLY_AHEAD for row in answer["alerts"])
+    has_alerts = any(row["problem"] not in ONLY_AHEAD and not row.get("mild") for row in answer["alerts"])
     return DEGRADED if has_alerts or any(not row["recovered"] for row in others) else OK
 
 

@@ -20,10 +20,14 @@ Begin = tuple[ProblemKind, str, int]
 def add_notices(
     state: ClusterState, kind: NoticeKind, problem: OpenAlert, channels: Sequence[str], why: str = ""
 ) -> None:
-    """Add a notice for each of these channels that still exists and has room."""
+    """Add a notice for each of these channels that still exists and has room.
+
+    The end of error output is no news, as under cron. Only PagerDuty gets it, which must resolve its incident.
+    """
+    is_no_news = problem.kind is ProblemKind.ERROR_OUTPUT and kind not in (NoticeKind.OPENED, NoticeKind.REMINDER)
     for name in channels:
         channel = state.channels.get(name)
-        if channel is None:
+        if channel is None or (is_no_news and channel.kind is not ChannelKind.PAGERDUTY):
             continue
         if not has_room_for(state, name, kind):
             # If there is no room to report the end of a problem, do not report its beginning either.

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from peercron.core import rules
+from peercron.core.apply.alerts.error_output import note_error_output
 from peercron.core.apply.alerts.failed_inputs import has_failing_item, unrepeated_failure
 from peercron.core.apply.alerts.pings import note_end
 from peercron.core.apply.alerts.problems import FAILURES, close_problem, close_problems, open_problem
@@ -88,6 +89,7 @@ def note_run(state: ClusterState, run: Run, entry: LedgerEntry) -> None:
     job = state.jobs.get(run.job_uid)
     if job is None or state.level not in rules.ALERTS:
         return
+    note_error_output(state, job, run)
     if run.state is RunState.SKIPPED and not run.done_by and state.level in rules.BACKFILLS_FOLLOW_EDITS:
         # A guard has held the work back, or an edit has taken the slot from its backfill. That ends no failure.
         why = coded("over_started" if run.reason == NOT_NOW else "over_cancelled", run.id)

@@ -62,7 +62,7 @@ def note_node(state: ClusterState, name: str, *, lost: bool) -> None:
     if not lost:
         close_problem(state, ProblemKind.NODE_LOST, name)
         return
-    problem = _counted(state, ProblemKind.NODE_LOST, name)
+    problem = counted(state, ProblemKind.NODE_LOST, name)
     if state.level in rules.ALERT_OUTCOMES:
         ids = [member_id for member_id, member in state.members.items() if member.info.name == name]
         held = [run_id for member_id in ids for run_id in state.live_attempts.get(member_id, ())]
@@ -126,7 +126,7 @@ def open_problem(
 
     The problem of a flow stays that of its newest slot, because only that slot's step can end it.
     """
-    problem = _counted(state, kind, subject)
+    problem = counted(state, kind, subject)
     if not (state.level in rules.REPAIRS and problem.step and 0 < slot_ms < problem.slot_ms):
         problem = replace(problem, run_id=run_id, reason=str(shortened(coded_again(reason), REASON_LENGTH_MAX)))
         if state.level in rules.ALERT_OUTCOMES:
@@ -134,7 +134,7 @@ def open_problem(
     tell_what_is_due(state, problem)
 
 
-def _counted(state: ClusterState, kind: ProblemKind, subject: str) -> OpenAlert:
+def counted(state: ClusterState, kind: ProblemKind, subject: str) -> OpenAlert:
     """Return the open problem or a new one, with one more failure."""
     known = state.problems.get(problem_id(kind, subject)) or OpenAlert(kind, subject, state.now_ms, state.now_ms, 0)
     return replace(known, last_ms=state.now_ms, count=known.count + 1)
@@ -146,7 +146,8 @@ def tell_what_is_due(state: ClusterState, problem: OpenAlert) -> None:
         problem = replace(problem, count=count)
     if channels := untold_channels(state, problem, state.now_ms):
         told = (*problem.told, *channels)
-        problem = replace(problem, told=told, told_ms=problem.told_ms or state.now_ms)
+        begins_pause = not problem.told_ms or problem.kind is ProblemKind.ERROR_OUTPUT
+        problem = replace(problem, told=told, told_ms=state.now_ms if begins_pause else problem.told_ms)
         for name in channels if state.level in rules.TEAM_ALERTS else ():  # in case the first notice is dropped
             problem = with_alias(problem, name, alias_for(state, name, problem))
         for name in channels if problem.kind is ProblemKind.FLAPPING else ():

@@ -11,6 +11,7 @@ from peercron.core.command_result import Done, Verdict
 from peercron.core.commands.alerts import ReportProblems
 from peercron.core.model.alerts import OF_DISKS, OF_JOBS, OF_NODES, REPORTED, OpenAlert, ProblemKind, ProblemReport
 from peercron.core.model.jobs import Job
+from peercron.core.queries.alerts.error_output import holds_back_notices
 from peercron.core.queries.alerts.expectations import broken_expectations
 from peercron.core.queries.alerts.stalled_jobs import is_by_calendar, newest_held_up_slot, stall_of
 from peercron.core.queries.alerts.streaks import problem_of
@@ -36,7 +37,7 @@ def report_problems(state: ClusterState, command: ReportProblems) -> Verdict:
         elif report.kind in REPORTED and _exists(state, report):
             if report.is_open:
                 _open(state, report)
-            elif known is not None:
+            elif known is not None and not holds_back_notices(known, state.now_ms):  # it may be told since the report
                 _close(state, known)
     return Done(state.index)
 

@@ -19,6 +19,7 @@ from peercron.core.limits import (
     ATTEMPTS_MAX,
     CHECKPOINT_BYTES_MAX,
     DELAY_MS_MAX,
+    ERROR_OUTPUT_BYTES_MAX,
     LOST_AFTER_MS_MAX,
     OUTPUT_TAIL_BYTES_MAX,
     REASON_LENGTH_MAX,
@@ -147,6 +148,7 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
             exit_code=command.exit_code,
             reason=reason,
             output_tail=clipped(command.output_tail),
+            error_output=clipped(command.error_output, ERROR_OUTPUT_BYTES_MAX),
             cpu_ms=command.cpu_ms,
             peak_bytes=command.peak_bytes,
             result=_result_for_flow(state, run, command),
@@ -263,11 +265,11 @@ def lost_after_in_range(lost_after_ms: int) -> int:
     return max(0, min(lost_after_ms, LOST_AFTER_MS_MAX))
 
 
-def clipped(output: str) -> str:
-    """Return the tail of a process's output: at most OUTPUT_TAIL_BYTES_MAX bytes of whole UTF-8 characters."""
-    if len(output) * 4 <= OUTPUT_TAIL_BYTES_MAX:
+def clipped(output: str, bytes_max: int = OUTPUT_TAIL_BYTES_MAX) -> str:
+    """Return the tail of a process's output: at most `bytes_max` bytes of whole UTF-8 characters."""
+    if len(output) * 4 <= bytes_max:
         return output
-    return output.encode("utf-8", "replace")[-OUTPUT_TAIL_BYTES_MAX:].decode("utf-8", "ignore")
+    return output.encode("utf-8", "replace")[-bytes_max:].decode("utf-8", "ignore")
 
 
 def live_attempt(state: ClusterState, run_id: str, token: int) -> tuple[Run | None, Attempt | None]:

@@ -232,11 +232,18 @@ def store_outcome(state: ClusterState, ended: Run) -> None:
 
 
 def _with_first_tails(state: ClusterState, parent: Run, row: Shard) -> Shard:
-    """Return the shard without the tails of its output, unless it is one of the first that have failed."""
+    """Return the shard without the tails of its output, unless it is one of the first that have failed.
+
+    Of the other shards, only the first keeps its error output.
+    """
     counts = state.shard_counts[parent.id]
     if counts.tails < SHARD_TAILS_KEPT and has_failed_on_node(row.state, row.attempts):
         state.shard_counts[parent.id] = replace(counts, tails=counts.tails + 1)
         return row
+    if counts.has_error_output or not (row.attempts and row.attempts[-1].error_output):
+        row = _without(row, "error_output")
+    else:
+        state.shard_counts[parent.id] = replace(counts, has_error_output=True)
     return _without(row, "output_tail")
 
 

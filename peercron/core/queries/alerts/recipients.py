@@ -10,6 +10,7 @@ from peercron.core.limits import NOTICES_MAX
 from peercron.core.model.alerts import FAILURE, OF_JOBS, OF_NODES, REPORTED, TOO_SLOW, OpenAlert, ProblemKind, Streak
 from peercron.core.model.policies import Notify
 from peercron.core.names import matches
+from peercron.core.queries.alerts.error_output import has_news
 from peercron.core.queries.alerts.expectations import breaches_in_a_row
 from peercron.core.queries.alerts.stalled_jobs import WAITS_MS_MAX, held_up, is_by_calendar
 from peercron.core.queries.alerts.streaks import problem_of
@@ -43,7 +44,7 @@ def untold_channels(state: ClusterState, problem: OpenAlert, now_ms: int) -> tup
     """
     notify = notify_of(state, problem.kind, problem.subject)
     untold = [name for name in dict.fromkeys(notify.to) if name not in problem.told and name in state.channels]
-    if not untold or not _has_lasted(state, problem, notify.after, now_ms):
+    if not untold or problem.is_past or not _has_lasted(state, problem, notify.after, now_ms):
         return ()
     if is_silenced(state, problem.subject, now_ms):
         return ()
@@ -117,6 +118,8 @@ def channels_to_remind(state: ClusterState, problem: OpenAlert, now_ms: int) -> 
     """Return the channels that should get a reminder of a problem now."""
     notify = notify_of(state, problem.kind, problem.subject)
     is_due = bool(problem.told and notify.remind_ms) and now_ms - problem.told_ms >= notify.remind_ms
+    if problem.kind is ProblemKind.ERROR_OUTPUT:
+        is_due = has_news(problem, now_ms)
     if not is_due or is_silenced(state, problem.subject, now_ms):
         return ()
     return tuple([name for name in problem.told if name in notify.to or state.level not in rules.ALERT_OUTCOMES])
@@ -125,7 +128,7 @@ def channels_to_remind(state: ClusterState, problem: OpenAlert, now_ms: int) -> 
 def kinds_open(state: ClusterState, problem: OpenAlert) -> list[ProblemKind]:
     """Return the kinds of the open problems of the job, node, queue or cluster that has or had this problem."""
     kinds = sorted(OF_JOBS) if problem.kind in OF_JOBS else OF_NODES if problem.kind in OF_NODES else (problem.kind,)
-    return [kind for kind in kinds if problem_of(state, kind, problem.subject) is not None]
+    return [kind for kind in kinds if (found := problem_of(state, kind, problem.subject)) and not found.is_past]
 
 
 def is_silenced(state: ClusterState, subject: str, now_ms: int) -> bool:

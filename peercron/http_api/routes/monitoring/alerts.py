@@ -55,7 +55,7 @@ async def list_alerts(request: web.Request, _: NoQuery) -> api.AlertList:
     }
     others = await filter_cooperatively(lambda each: each.alert is None and each.is_shown, found.problems)
     state, now_ms = visible_node(request).state, request.app[CLOCK].wall_ms()
-    rows = sorted(real_problems(state), key=lambda problem: problem.since_ms)
+    rows = sorted([each for each in real_problems(state) if not each.is_past], key=lambda problem: problem.since_ms)
     untold = {
         (name, notice.problem.kind, notice.problem.subject)
         for name, waiting in sight_of(state).state.notices.items()
@@ -198,6 +198,8 @@ def _alert_view(
         view["repair"] = repair_view(repair)
     if found is not None and found.covered_by is not None:
         view["covered_by"] = found.covered_by.subject
+    if found is not None and found.is_mild:
+        view["mild"] = True
     return view
 
 
