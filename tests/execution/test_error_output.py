@@ -14,6 +14,8 @@ from peercron.system.text.error_lines import find_error_line
 from tests.execution.conftest import Harness
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 DENIED = "mysqldump: Access denied\n"
 MUCH = "seq 100000"
 #: A limit of memory needs a fork.

@@ -18,7 +18,7 @@ def note_error_output(state: ClusterState, job: Job, run: Run) -> None:
     """Note whether an ended run has written error output. A run that has failed has its own alert."""
     if not is_crontab_line(job.definition.task) or run.state not in (RunState.SUCCEEDED, RunState.SKIPPED):
         return
-    last_attempts = [each.attempts[-1] for each in (run, *run.ended) if each.attempts]
+    last_attempts = [*run.attempts[-1:], *[shard.attempts[-1] for shard in run.ended if shard.attempts]]
     attempt = next((each for each in last_attempts if each.error_output), None)
     name = problem_id(ProblemKind.ERROR_OUTPUT, job.key)
     if attempt is not None and reports_error_output(job.definition):

@@ -18,8 +18,9 @@ NOTICE_PAUSE_MS: Final = 24 * 3_600_000
 def reports_error_output(definition: Definition) -> bool:
     """Return whether the job is a line of a crontab that names no receiver of its output, not even an empty one."""
     task = definition.task
-    is_line = isinstance(task, CommandTask) and task.is_of_crontab
-    return is_line and not definition.mailto and all(entry.name != "MAILTO" for entry in task.env)
+    if not (isinstance(task, CommandTask) and task.is_of_crontab):
+        return False
+    return not definition.mailto and all(entry.name != "MAILTO" for entry in task.env)
 
 
 def holds_back_notices(problem: OpenAlert, now_ms: int) -> bool:

@@ -9,15 +9,18 @@ from random import Random
 
 import pytest
 
+from peercron.alerts.details import Context
+from peercron.alerts.message import message_of
 from peercron.alerts.services import pagerduty, webhook
 from peercron.core.commands.alerts import ReportProblems, SetChannel, SilenceAlerts
 from peercron.core.commands.jobs import DeleteJob
 from peercron.core.commands.runs import RunJob
 from peercron.core.limits import ERROR_OUTPUT_BYTES_MAX, SHARDS_SHOWN_MAX
 from peercron.core.model.alerts import ChannelKind, ProblemKind, ProblemReport
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.policies import Mode, Notify
 from peercron.core.model.runs import RunState
-from peercron.core.model.task_kinds import NOT_NOW_EXIT_CODE, CommandTask, EnvEntry
+from peercron.core.model.task_kinds import NOT_NOW_EXIT_CODE, CommandTask, EnvEntry, SecretSource
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.job_problems import ERROR_OUTPUT_OPEN_MS_MAX
 from peercron.core.queries.alerts.error_output import reports_error_output
@@ -79,6 +82,16 @@ def test_the_message_names_job_node_and_error_but_not_the_command(shop: Shop) ->
         assert not any(part in text for part in ("tulip", "\x1b", "0f0f"))
 
 
+def test_the_channel_of_another_team_gets_no_error_text(shop: Shop) -> None:
+    shop.state.namespaces.update(default=Namespace("default"), bank=Namespace("bank", channels=("mail",)))
+    shop.run()
+    message = message_of(
+        shop.state, "shop", "mail", shop.state.notices["mail"], context=Context(teams=frozenset({"bank"}))
+    )
+    assert message.title == "[shop] job in another namespace wrote error output"
+    assert "denied" not in json.dumps(webhook.body_of(message))
+
+
 def test_standard_output_alone_sends_nothing(shop: Shop) -> None:
     shop.run("", output_tail=DENIED)
     assert (shop.open(), shop.state.notices) == ([], {})
@@ -88,7 +101,7 @@ def test_standard_output_alone_sends_nothing(shop: Shop) -> None:
     "keys",
     [
         {"task": replace(LINE, is_of_crontab=False)},
-        {"task": replace(LINE, env=(EnvEntry("MAILTO", value=""),))},
+        {"task": replace(LINE, env=(EnvEntry("MAILTO", SecretSource.LITERAL, ""),))},
         {"mailto": "ann@example.org"},
     ],
 )
