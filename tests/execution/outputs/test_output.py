@@ -204,12 +204,12 @@ async def test_output_that_is_still_in_the_pipe_at_the_exit_is_read(node: Harnes
 
 def test_all_that_an_enlarged_pipe_holds_at_the_exit_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(command_process, "PIPE_BYTES_MAX", 1)  # only a privileged command can exceed the real limit
-    pipe, output, size = command_process.OutputPipe(selectors.SelectSelector()), Output(f"{tmp_path}/a.log"), 1 << 18
-    pipe.read_end, write_end = os.pipe()
-    with open(pipe.read_end, "rb"), open(write_end, "wb", buffering=0) as command:
+    pipe, output, size = command_process.OutputPipes(selectors.SelectSelector()), Output(f"{tmp_path}/a.log"), 1 << 18
+    (write_end,) = pipe.create({})
+    with open(pipe.read_ends[0], "rb"), open(write_end, "wb", buffering=0) as command:
         fcntl.fcntl(write_end, fcntl.F_SETPIPE_SZ, size)
         command.write(b"x" * size)
-        pipe.listen(lambda: None)
+        pipe.listen(lambda _: None)
         pipe.finish(output)
     assert size_of(tmp_path / "a.log") == size
 

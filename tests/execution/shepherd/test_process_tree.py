@@ -105,10 +105,10 @@ def test_the_shepherd_drops_the_output_of_kept_processes_until_the_last_one_exit
     time.at(4.0, lambda: exit_(7))
     time.at(5.0, lambda: os.close(output[1]))
     time.at(6.0, lambda: exit_(8))
-    pipe = output[0] if writes else -1
-    assert time.run(lambda: stay_with_background(pipe), 90.0)
+    pipes = output[:1] if writes else ()
+    assert time.run(lambda: stay_with_background(*pipes), 90.0)
     assert time.now_s == 6.0
-    assert calls == [(0, 1, 2, pipe), "peercron-keep", *[65_536] * 3 * writes]
+    assert calls == [(0, 1, 2, *pipes), "peercron-keep", *[65_536] * 3 * writes]
     for descriptor in (*exits, output[0]):
         os.close(descriptor)
 

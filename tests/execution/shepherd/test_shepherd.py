@@ -231,7 +231,7 @@ def test_a_forked_child_gets_its_ends_of_the_pipes_and_its_input(start: Start, m
     ):
         os.write(its, b"text")
         assert os.read(shepherds_end, 9) == b"text"
-    for descriptor in pipes:
+    for descriptor in (pipes.go, pipes.input, pipes.output, pipes.error):
         os.close(descriptor)
     attempt.shepherd._close()
 

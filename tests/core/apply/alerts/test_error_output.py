@@ -210,9 +210,9 @@ def test_a_success_is_an_all_clear_only_without_error_output(shop: Shop, errors:
 
 
 def test_a_run_that_a_guard_has_skipped_is_heard_and_ends_no_problem(shop: Shop) -> None:
-    shop.run("sh: 1: [: Illegal number", FAILED, exit_code=NOT_NOW_EXIT_CODE)
+    shop.run("sh: 1: [: Illegal number", exit_code=NOT_NOW_EXIT_CODE)
     assert (shop.last_run().state, shop.told()) == (RunState.SKIPPED, [OPENED])
-    shop.run("", FAILED, exit_code=NOT_NOW_EXIT_CODE, after_ms=2 * DAY)
+    shop.run("", exit_code=NOT_NOW_EXIT_CODE, after_ms=2 * DAY)
     assert shop.open() == ["error_output job"]
 
 
