@@ -506,6 +506,7 @@ def _finished(dice: Random, state: ClusterState) -> Command:
     end = AttemptFinished(run_id, token, dice.choice(ENDS), state.now_ms, dice.choice((None, 0, 1)), "why", "out")
     end = replace(end, exit_code=NOT_NOW_EXIT_CODE) if state.level >= 8 and state.index % 3 == 0 else end
     end = replace(end, has_filled_disk=state.level >= 7 and state.index % 7 == 0)
+    end = replace(end, error_output="denied" * (state.level >= 8 and state.index % 3 == 0))
     return replace(end, retry_after_ms=(0, 0, 0, 0, 700, -1, -2, -9)[state.index % 8]) if state.level >= 6 else end
 
 

@@ -24,7 +24,7 @@ from peercron.core.model.task_kinds import NOT_NOW_EXIT_CODE, CommandTask, EnvEn
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.job_problems import ERROR_OUTPUT_OPEN_MS_MAX
 from peercron.core.queries.alerts.error_output import reports_error_output
-from peercron.core.queries.runs.lookups import last_ended_run
+from peercron.core.queries.runs.lookups import last_ended_run, last_entry
 from peercron.views.problems.problem import verdict_of
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, SUCCEEDED, WatchedCluster
 from tests.core.builders import finished, job
@@ -211,7 +211,7 @@ def test_a_success_is_an_all_clear_only_without_error_output(shop: Shop, errors:
 
 def test_a_run_that_a_guard_has_skipped_is_heard_and_ends_no_problem(shop: Shop) -> None:
     shop.run("sh: 1: [: Illegal number", exit_code=NOT_NOW_EXIT_CODE)
-    assert (shop.last_run().state, shop.told()) == (RunState.SKIPPED, [OPENED])
+    assert (last_entry(shop.state, job(shop.state, "job").uid).outcome, shop.told()) == (RunState.SKIPPED, [OPENED])
     shop.run("", exit_code=NOT_NOW_EXIT_CODE, after_ms=2 * DAY)
     assert shop.open() == ["error_output job"]
 
