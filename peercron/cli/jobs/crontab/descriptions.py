@@ -20,6 +20,7 @@ _NO_DESCRIPTION = re.compile(
     |crontab\(5\)\ and\ cron\(8\)|^\(Cron\ version|^[|*\s]+(?:$|[.+`]?-{{2,}}\ |(?:user-name\ +)?command\b)""",
     re.VERBOSE,
 )
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 #: The characters of which people draw rules and boxes.
 _DECORATION = "#=-*_~ "
 
@@ -38,5 +39,5 @@ def description_above(lines: Sequence[str], number: int) -> str:
             break
         if has_invalid_bytes(text) or list(keys_with_placeholders(text)):
             return ""
-        texts.append("".join(filter(str.isprintable, text)).strip(_DECORATION))
+        texts.append(_CONTROL.sub("", text).strip(_DECORATION))
     return " ".join(filter(None, reversed(texts)))[:DESCRIPTION_LENGTH_MAX].rstrip()

@@ -27,6 +27,7 @@ def description(head: str) -> str | None:
         ("# far\n\n# find old files at 3, 4 and 5\n", "find old files at 3, 4 and 5"),
         ("# Dumps with --full on Sundays\n", "Dumps with --full on Sundays"),
         ("# \x1b[31mred\n", "[31mred"),
+        ("# 👩\N{ZERO WIDTH JOINER}🔬\n", "👩\N{ZERO WIDTH JOINER}🔬"),
         (f"{HEADER}# mine\n", "mine"),
         (f"{STOCK}{COLUMNS}# mine\n", "mine"),
         ("# old\n#@daily dump -psecret\n# mine\n", "mine"),
