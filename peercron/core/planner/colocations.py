@@ -131,7 +131,7 @@ class ColocationPlanner:
         if not jobs.definitions:
             if row is None:
                 del self._jobs[key]
-            return AT_ONCE, row and MoveColocation(key, "", "")
+            return AT_ONCE, None if row is None else MoveColocation(key, "", "")
         home = self._home(jobs, row.home if row else "")
         node = find_node(state, row.member) if row else home
         if node is not None and self._can_run(jobs, node):

@@ -26,7 +26,7 @@ TEXTS: Final[dict[str, str]] = {
     "misfire_window": "older than the misfire window of {0:duration}",
     "already_past": "already older than the misfire window of {0:duration} when the job was defined",
     "missed_waiting": "{0}; the run had waited ({1})",
-    "guard_not_now": 'the guard of the line has said "not now", so the command behind it has not run',
+    "guard_not_now": 'the line\'s guard said "not now"',
     "misfire_latest": "a later slot was due as well (misfire policy latest)",
     "misfire_earliest": "an earlier slot was run instead (misfire policy earliest)",
     "misfire_max": "more than {0:slot was|slots were} due (misfire.max)",

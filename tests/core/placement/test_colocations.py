@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import DeleteJob, FailBack, MoveColocation, PutJob
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession, SuspectSession
 from peercron.core.commands.runs import ExpireAttempt, RunJob
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, FileProbe
 from peercron.core.model.policies import Failback, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger, ProbeTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.workers import worker_named
 from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.reasons import words
 from peercron.views.jobs.explain import explain
 from tests.core.apply.alerts.watched_cluster import MINUTE, WatchedCluster
-from tests.core.builders import NOW, SECOND, complaint, definition, info, job, refused, started
+from tests.core.builders import NOW, SECOND, complaint, definition, finished, info, job, refused, started
 from tests.core.invariants import violations
+from tests.core.worker_builders import by_worker, digest_of, expiry, opening
 
 
 class Hosts(WatchedCluster):
@@ -277,6 +283,59 @@ def test_the_state_forgets_a_colocation_without_jobs():
     assert list(hosts.state.colocations) == ["default/b"]
     hosts.do(DeleteJob("default/upload"))
     assert (hosts.state.colocations, hosts.planner.next_due_ms()) == ({}, None)
+
+
+def test_jobs_on_workers_move_and_return_without_a_list_of_nodes():
+    hosts = Hosts("w2", workers=("web",))
+    hosts.do(CreateToken("admin", digest_of("admin"), (Scope.ADMIN,)))
+    hosts.do(CreateToken("web", digest_of("web"), (Scope.WORKER,), 0, "web"))
+    for name in ("w1", "w2", "w3"):
+        hosts.do(opening(name, lost_after_max_ms=MINUTE))
+    hosts.wait()
+
+    def run_once(name):
+        node = hosts.run(name)
+        hosts.do(by_worker(run := hosts.newest(name), finished(run)))
+        return node
+
+    assert (run_once("dump"), run_once("upload")) == ("w2", "w2")
+    hosts.do(expiry(hosts.state, worker_named(hosts.state, "w2").info.id))
+    hosts.wait()
+    assert (run_once("dump"), run_once("upload")) == ("w1", "w1")
+    hosts.do(opening("w2", 2))
+    hosts.wait()
+    assert run_once("dump") == "w2"
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_after_any_outages_and_edits_each_run_starts_and_the_jobs_are_home(seed):
+    dice, hosts = Random(seed), Hosts()
+    for _ in range(80):
+        node, name = dice.choice("abc"), dice.choice(("dump", "upload"))
+        action = dice.choice(("run", "run", "run", "end", "end", "lose", "boot", "drain", "edit", "wait", "leader"))
+        if action == "run":
+            hosts.run(name)
+        elif action == "end" and hosts.running(name):
+            hosts.end(name=name)
+        elif action in ("lose", "boot"):
+            getattr(hosts, action)(node)
+        elif action == "drain":
+            hosts.do(DrainMember(f"id-{node}", dice.random() < 0.5))
+        elif action == "edit":
+            hosts.add(name, nodes=dice.choice(((), ("b", "c"), ("a", "b"))))
+        elif action == "leader":
+            hosts.planner = Planner(hosts.state, leading_since_ms=hosts.now_ms)
+        hosts.wait(1, dice.choice((1, 20 * SECOND)))
+        assert len(hosts.state.live_attempts) <= 1
+    for node in "abc":
+        hosts.boot(node)
+        hosts.do(DrainMember(f"id-{node}", False))
+    hosts.wait(10)  # the pauses after lost attempts
+    while running := [name for name in ("dump", "upload") if hosts.running(name)]:
+        hosts.end(name=running[0])
+    hosts.wait(40)
+    assert hosts.state.live_runs == {}
+    assert hosts.run() == "b"
 
 
 def test_a_move_to_an_unknown_node_is_refused():
