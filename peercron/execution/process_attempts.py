@@ -360,7 +360,7 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
     if spec.results is not None:
         launch["results"] = spec.results
     if command.is_of_crontab:
-        launch["crontab"], launch["limits"] = True, command.limits
+        launch["crontab"], launch["cron_settings"] = True, command.cron_settings
         _add_guards(launch)
     return launch
 

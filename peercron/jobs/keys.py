@@ -33,7 +33,7 @@ NOT_ATTRIBUTES: Final = frozenset(
         "background",
         "shared_data",
         "crontab",
-        "limits",
+        "cron_settings",
         "ping_reference",
         "pause",
     )

@@ -186,8 +186,8 @@ def test_no_failure_leaves_a_process_of_a_named_user(system, tmp_path):
         assert host.run("find /etc/systemd/system /etc/pam.d /run -maxdepth 1 -name 'peercron*'") == ""
 
 
-#: Prints all that a job gets from its host, except the variables that only one of cron and peercron sets.
-SURVEY = "(id; pwd; umask; nice; cat /proc/self/limits; env | grep -Ev '^(PEERCRON_|TRACEPARENT|PATH|USER)' | sort)"
+#: Prints all that a job gets from its host, except the variables that only peercron sets.
+SURVEY = "(id; pwd; umask; nice; cat /proc/self/limits; env | grep -Ev '^(PEERCRON_|TRACEPARENT|TZ=)' | sort)"
 SSH = """set -e
 mkdir -p /run/sshd /srv/in && echo data > /srv/in/file && ssh-keygen -A && /usr/sbin/sshd -o ListenAddress=127.0.0.1
 usermod --password '*' ann && install -d -o ann ~ann/.ssh

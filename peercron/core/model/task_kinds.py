@@ -138,8 +138,8 @@ class CommandTask:
     shares_data: bool = since(8, default=False)
     #: True: `argv` or `shell` is a line of a crontab, and gets what cron gave it.
     is_of_crontab: bool = since(8, default=False)
-    #: For a line of a crontab: its umask, priority and limits, like "umask=027 nofile=512:4096". Empty: those of cron.
-    limits: str = since(8, default="")
+    #: For a line of a crontab: its umask and limits, like "umask=027 nofile=512:4096", or SETTINGS_OF_HOST.
+    cron_settings: str = since(8, default="")
 
 
 @tagged("http", since=1)
@@ -219,6 +219,10 @@ Task = CommandTask | HttpTask | ClassTask | TcpTask | ApplicationTask
 
 #: A line of a crontab exits with this code if its guard says "not now"; see `system.shell.guards`.
 NOT_NOW_EXIT_CODE: Final = 237
+
+
+#: As `cron_settings`: the line gets the variables, umask and limits that the cron of the running host would give it.
+SETTINGS_OF_HOST: Final = "host"
 
 
 def is_crontab_line(task: Task) -> bool:

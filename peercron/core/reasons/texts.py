@@ -434,7 +434,7 @@ TEXTS: Final[dict[str, str]] = {
     "invalid_container_user": 'container.user: must be a user with or without a group, like "app" or "1000:1000", not {0!r}',
     "invalid_container_workdir": "container.workdir: must be an absolute path, not {0!r}",
     "invalid_script_name": "script_name: must be the name of a file, without a folder, in at most {0} bytes",
-    "invalid_limits": 'limits: must be umask, priority or limits of a process, with one blank between them, like "umask=027 nofile=4096:8192 core=unlimited"',
+    "invalid_cron_settings": 'cron_settings: must be "host", or umask, priority or limits of a process, with one blank between them, like "umask=027 nofile=4096:8192 core=unlimited"',
     "invalid_class": 'class: must be "module:Class", not {0!r}',
     "memory_max_range": "memory_max: must be 0 (unlimited) to {0} bytes",
     "nul_in_text": "{0}, env: must not contain a NUL character",

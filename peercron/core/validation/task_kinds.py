@@ -19,6 +19,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.task_kinds import (
     SCRIPT_NAME_BYTES_MAX,
+    SETTINGS_OF_HOST,
     ApplicationTask,
     Background,
     ClassTask,
@@ -45,7 +46,7 @@ _METHOD = lazy_pattern(r"[A-Z]{1,16}")
 _AMOUNT = "(?:[0-9]{1,18}|unlimited)"
 _RESOURCE = "(?:as|core|cpu|data|fsize|locks|memlock|msgqueue|nofile|nproc|rss|rtprio|sigpending|stack)"
 _LIMIT = f"(?:umask=0?[0-7]{{3}}|priority=-?[0-9]{{1,2}}|{_RESOURCE}=(?:{_AMOUNT}|{_AMOUNT}?:{_AMOUNT}?))"
-_LIMITS = lazy_pattern(f"{_LIMIT}(?: {_LIMIT}){{0,15}}")
+_CRON_SETTINGS = lazy_pattern(f"{SETTINGS_OF_HOST}|{_LIMIT}(?: {_LIMIT}){{0,15}}")
 
 _IMAGE = lazy_pattern(r"[A-Za-z0-9\[][A-Za-z0-9._:/@+\[\]-]*")
 _MOUNT = lazy_pattern(r"(/[^:]*|[A-Za-z0-9][A-Za-z0-9_.-]+):/[^:]*(:[A-Za-z]+(,[A-Za-z]+)*)?")
@@ -72,10 +73,10 @@ def _flaw_of_command(task: CommandTask) -> str:
         return coded("invalid_script_name", SCRIPT_NAME_BYTES_MAX)
     if task.is_of_crontab and not (task.argv or task.shell):
         return coded("allowed_only_with", "crontab", "command or shell")
-    if task.limits and not task.is_of_crontab:
-        return coded("allowed_only_with", "limits", "crontab = true")
-    if task.limits and not _LIMITS.fullmatch(task.limits):
-        return coded("invalid_limits")
+    if task.cron_settings and not task.is_of_crontab:
+        return coded("allowed_only_with", "cron_settings", "crontab = true")
+    if task.cron_settings and not _CRON_SETTINGS.fullmatch(task.cron_settings):
+        return coded("invalid_cron_settings")
     if task.script:
         if task.argv or task.shell or task.container is not None:
             return coded("one_command")

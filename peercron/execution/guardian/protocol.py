@@ -90,10 +90,10 @@ class Launch(TypedDict):
     kills_background: NotRequired[bool]
     #: True: the command is a line of a crontab.
     crontab: NotRequired[bool]
-    #: Its `limits`; see `core.model.task_kinds.CommandTask`.
-    limits: NotRequired[str]
     #: True: the standard error gets a pipe of its own, and the result has `error_output`.
     reports_error_output: NotRequired[bool]
+    #: See `core.model.task_kinds.CommandTask`.
+    cron_settings: NotRequired[str]
     #: The results of earlier steps, as a JSON object. Missing: the attempt is not a step of a flow, so its own result
     #: is not kept.
     results: NotRequired[str]
@@ -192,8 +192,8 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "background": bool,
     "kills_background": bool,
     "crontab": bool,
-    "limits": str,
     "reports_error_output": bool,
+    "cron_settings": str,
     "results": str,
     "lost_after_s": (int, float),
     "attempt": dict,

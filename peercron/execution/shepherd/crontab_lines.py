@@ -1,7 +1,7 @@
 """Gives a line of a crontab the variables, the umask and the limits of cron, instead of those of the node.
 
-The job carries the settings of its old host, so each node gives it the same. In mode parallel each host stands for
-itself, and adds its own settings.
+The job carries the settings of its old host, so each node gives it the same. If the import could not know them, the
+job says `cron_settings = "host"`, and each host gives its own.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def line_environment(
 ) -> dict[str, str]:
     """Return the variables that the job's own ones override. `inherited` has those of the node."""
     variables = {name: value for name, value in of_pam.items() if name.startswith(_OF_SESSION)}
-    variables |= {"PATH": PATH} | _of_this_host(launch, user).variables
+    variables |= {"PATH": PATH} | _settings(launch, user).variables
     if any("peercron" in text for text in (launch["shell"], *launch["argv"])):
         folders = [each for each in inherited.get("PATH", "").split(":") if os.path.isfile(f"{each}/peercron")]
         variables["PATH"] = ":".join(dict.fromkeys([*variables["PATH"].split(":"), *folders[:1]]))
@@ -39,8 +39,7 @@ def set_limits(launch: Launch) -> None:
 
     Call it as the job's user. Then a job gets no higher hard limit or priority than that user may take on this host.
     """
-    words = f"{_of_this_host(launch, find_user('')).limits} {launch.get('limits', '')}".split()
-    given = dict(word.partition("=")[::2] for word in words)
+    given = dict(word.partition("=")[::2] for word in _settings(launch, find_user("")).limits.split())
     os.umask(int(given["umask"], 8) if "umask" in given else UMASK)
     if "priority" in given:
         with suppress(PermissionError):
@@ -65,6 +64,6 @@ def _lower(*limits: int) -> int:
     return min((each for each in limits if each != resource.RLIM_INFINITY), default=resource.RLIM_INFINITY)
 
 
-def _of_this_host(launch: Launch, user: pwd.struct_passwd | None) -> CronSettings:
-    is_parallel = "PEERCRON_SHARD_COUNT" in launch["variables"]
-    return cron_settings(user) if is_parallel else CronSettings({"TZ": "UTC"}, "")
+def _settings(launch: Launch, user: pwd.struct_passwd | None) -> CronSettings:
+    given = launch.get("cron_settings", "")
+    return cron_settings(user) if given == "host" else CronSettings({"TZ": "UTC"}, given)

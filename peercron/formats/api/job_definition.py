@@ -62,7 +62,7 @@ JobDefinition = TypedDict(
         "user": str,
         "shared_data": bool,
         "crontab": bool,
-        "limits": str,
+        "cron_settings": str,
         "cwd": str,
         "kill_grace": str,
         "lost_after": str,

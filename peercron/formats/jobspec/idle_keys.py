@@ -59,6 +59,7 @@ _NEEDS: Final = {
     ),
     "failback_after": _Need(lambda job: _word(job, "failback") in ("", "auto"), 'allowed only with failback = "auto"'),
     "keep_result": _Need(lambda job: job.get("queue"), "allowed only in a job that takes calls from a queue"),
+    "cron_settings": _Need(lambda job: job.get("crontab"), "allowed only with crontab = true"),
     "mailfrom": _Need(lambda job: job.get("mailto"), "allowed only with mailto"),
     "ping_also": _Need(lambda job: job.get("ping") or job.get("ping_reference"), "allowed only with ping"),
     "notify.after": _ALERTS,

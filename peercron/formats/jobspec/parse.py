@@ -316,6 +316,7 @@ def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
         # Check the values here, once. Otherwise each job would report the same problem.
         job = {"name": "x", "schedule": "0 0 * * *", "shell": "x"} | _mode_that_allows(defaults) | defaults
         job |= {"pool": "x"} if "priority" in defaults and not defaults.get("pool") else {}
+        job |= {"crontab": True} if "cron_settings" in defaults else {}
         job |= {"params": without_required(defaults["params"])} if "params" in defaults else {}
         job = without_keys(job, ["keep_result", "require"])  # few jobs may have these, so each such job checks them
         job |= {"retry": {"max": 1} | retry} if isinstance(retry := job.get("retry"), dict) else {}

@@ -719,15 +719,16 @@ class JobTable(Table):
             python=None,
         ),
     ] = None
-    limits: Annotated[
+    cron_settings: Annotated[
         str | None,
         Key(
             "with `crontab`: `umask`, `priority` and the limits of limits.conf(5), each as `soft:hard` or one value, "
-            "in bytes or seconds; the host's hard limits stay the ceiling",
+            "in bytes or seconds, up to the host's hard limits; or `host`: these and the variables that the cron of "
+            "the running host gives",
             section="Task",
             example='"umask=027 nofile=4096:8192"',
             beside=('shell = "true"', "crontab = true"),
-            default_text="those of cron",
+            default_text="the defaults of cron",
             tasks=("command", "shell"),
             within_team=True,
             since=8,

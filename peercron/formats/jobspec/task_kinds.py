@@ -98,8 +98,9 @@ def render_task(task: Task) -> dict[str, Any]:
             if task.container is not None:
                 table = {"container": render_container(task.container)}
             table |= _render_environment(env) | _render_env_file(task.env_file)
-            table |= {key: text for key, text in (("user", user), ("cwd", cwd), ("limits", task.limits)) if text}
+            table |= {key: text for key, text in (("user", user), ("cwd", cwd)) if text}
             table |= {"crontab": True} if task.is_of_crontab else {}
+            table |= {"cron_settings": task.cron_settings} if task.cron_settings else {}
             table |= ({"shared_data": True} if task.shares_data else {}) | _render_memory_max(memory_max_bytes)
             return table | ({} if background is Background.WAIT else {"background": background.name.lower()})
         case ClassTask(target, env, cwd, memory_max_bytes):
@@ -155,7 +156,7 @@ def _command(table: JobTable, add_problem: AddProblem) -> CommandTask:
         script_name=(table.script_name or "") if table.script else "",
         shares_data=bool(table.shared_data),
         is_of_crontab=bool(table.crontab),
-        limits=table.limits or "",
+        cron_settings=table.cron_settings or "",
     )
     if flaw := flaw_of_inner_shells(task):
         add_problem("container" if task.container else "shell" if shell else "command" if argv else "script", flaw)

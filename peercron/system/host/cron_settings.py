@@ -27,7 +27,7 @@ class CronSettings(NamedTuple):
     """Has only what differs from the defaults above. The settings of a crontab override the variables."""
 
     variables: dict[str, str]
-    #: In the form of the key `limits`.
+    #: In the form of the key `cron_settings`.
     limits: str
     #: True: some users of the host cannot read the files of the variables.
     is_private: bool = False

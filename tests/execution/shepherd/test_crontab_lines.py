@@ -1,4 +1,4 @@
-"""A line of a crontab gets the settings of cron and of its job, and those of its node only in mode parallel."""
+"""A line of a crontab gets the settings of cron and of its job, and those of its node only if the job says so."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from peercron.system.host import pam_files
 
 ANN = pwd.struct_passwd(("ann", "x", 1000, 1000, "", "/home/ann", "/bin/bash"))
 OF_CRON = {"PATH": "/usr/bin:/bin", "HOME": "/home/ann", "LOGNAME": "ann", "SHELL": "/bin/sh"}
-PARALLEL = {"PEERCRON_SHARD_COUNT": "3"}
 
 
 @pytest.fixture(autouse=True)
@@ -26,8 +25,8 @@ def host(tmp_path, monkeypatch):
     (tmp_path / "etc/environment").write_text("OF_HOST=1\n")
 
 
-def launch(shell="true", variables=(), limits=""):
-    return {"shell": shell, "argv": [], "variables": dict(variables), "limits": limits}
+def launch(shell="true", limits=""):
+    return {"shell": shell, "argv": [], "cron_settings": limits}
 
 
 def test_only_the_variables_of_a_session_come_from_the_host_that_takes_over():
@@ -36,8 +35,8 @@ def test_only_the_variables_of_a_session_come_from_the_host_that_takes_over():
     assert variables == OF_CRON | session | {"TZ": "UTC"}
 
 
-def test_in_mode_parallel_a_host_gives_its_own_variables_and_time_zone():
-    assert crontab_lines.line_environment(launch(variables=PARALLEL), ANN, {}, {}) == OF_CRON | {"OF_HOST": "1"}
+def test_a_host_that_is_asked_gives_its_own_variables_and_time_zone():
+    assert crontab_lines.line_environment(launch(limits="host"), ANN, {}, {}) == OF_CRON | {"OF_HOST": "1"}
 
 
 @pytest.mark.parametrize(("line", "finds"), [("peercron state get a", True), ("backup", False)])
@@ -51,7 +50,7 @@ def test_a_line_that_names_peercron_finds_it(tmp_path, line, finds):
     ("given", "umask", "files", "core"),
     [
         (launch(), 0o022, (1024, 5000), (0, -1)),
-        (launch(variables=PARALLEL), 0o077, (1024, 5000), (0, -1)),
+        (launch(limits="host"), 0o077, (1024, 5000), (0, -1)),
         (launch(limits="umask=027 nofile=300:400 core=unlimited"), 0o027, (300, 400), (-1, -1)),
         (launch(limits="nofile=:400 core=9:"), 0o022, (400, 400), (9, -1)),
         (launch(limits="nofile=unlimited priority=-5"), 0o022, (5000, 5000), (0, -1)),
@@ -79,12 +78,12 @@ def test_the_limits_are_those_of_the_job_up_to_the_hard_ones_of_the_host(monkeyp
 
 @pytest.mark.parametrize("limits", ["umask=8", "nofile", "files=1", "nofile=-1", "core=1  cpu=1", "core=1 " * 17])
 def test_a_job_with_wrong_limits_is_refused(limits):
-    with pytest.raises(ConfigError, match="limits"):
-        read_job({"name": "a", "shell": "true", "crontab": True, "limits": limits})
+    with pytest.raises(ConfigError, match="cron_settings"):
+        read_job({"name": "a", "shell": "true", "crontab": True, "cron_settings": limits})
 
 
 def test_only_a_line_of_a_crontab_has_limits():
-    job = {"name": "a", "shell": "true", "limits": " ".join(f"{item}=1:unlimited" for item in pam_files.UNITS)}
-    assert read_job(job | {"crontab": True}).definition.task.limits == job["limits"]
-    with pytest.raises(ConfigError, match="limits"):
+    job = {"name": "a", "shell": "true", "cron_settings": " ".join(f"{item}=1:unlimited" for item in pam_files.UNITS)}
+    assert read_job(job | {"crontab": True}).definition.task.cron_settings == job["cron_settings"]
+    with pytest.raises(ConfigError, match="cron_settings"):
         read_job(job)

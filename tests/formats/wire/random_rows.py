@@ -491,5 +491,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(("true",), user="nobody", shares_data=True))),
     PutJob(dataclasses.replace(CALL, task=task_kinds.HttpTask("GET", "http://127.0.0.1/x", shares_token=True))),
     PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(("true",), is_of_crontab=True), together_on="a")),
-    PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(("true",), is_of_crontab=True, limits="umask=027"))),
+    PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(("true",), is_of_crontab=True, cron_settings="host"))),
 )

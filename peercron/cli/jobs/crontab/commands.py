@@ -289,7 +289,7 @@ def _print_notes_on_users(crontabs: Sequence[CrontabFile]) -> None:
     from peercron.system.host.job_users import named_users
 
     jobs = [job for each in crontabs for job in each.report.jobs]
-    for note in notes_on_users(jobs, named_users(), of_this_host=all(each.is_of_this_host for each in crontabs)):
+    for note in notes_on_users(jobs, named_users()):
         print_line(f"warning: {note}", err=True)
 
 

@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from peercron.client.request_encoding import name_parameters
 from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.model.task_kinds import SETTINGS_OF_HOST
 from peercron.core.names import DEFAULT_NAMESPACE
+from peercron.errors import Refused
 from peercron.system.host.cron_settings import cron_settings
 from peercron.system.redaction.secret_values import may_be_secret
 
@@ -32,13 +34,17 @@ _PUBLIC: Final = re.compile(r"(LANG|LANGUAGE|LC_\w+|TZ|USER)=.*|\w+=(/[\w.-]+)+/
 _SECRET_FORM: Final = re.compile(r"(?i):\S+@|(pass|pwd|secret|token|key)\w*=|(?=[a-z+-]*[0-9])[a-z0-9+-]{20}")
 
 
-def with_time_zone(jobs: Iterable[Job], zone: str) -> tuple[Job, ...]:
-    """Return the jobs with TZ. As under cron, that is the zone of the host, whatever CRON_TZ says."""
-    return tuple(job if zone == "UTC" else job | {"env": {"TZ": zone} | job.get("env", {})} for job in jobs)
+def with_settings_of_their_node(jobs: Iterable[Job], zone: str) -> tuple[Job, ...]:
+    """Return the jobs of other hosts, whose settings only these hosts know. `zone`: their time zone, if it is known."""
+    zoned = (job | {"env": {"TZ": zone} | job.get("env", {})} if zone else job for job in jobs)
+    return tuple(job | {"cron_settings": SETTINGS_OF_HOST} for job in zoned)
 
 
-def with_settings_of_this_host(jobs: Iterable[Job], host: str) -> tuple[tuple[Job, ...], dict[str, str]]:
-    """Return the jobs with the settings of this host, and the stored secrets that they now name, with their values."""
+def with_settings_of_this_host(jobs: Iterable[Job], host: str, zone: str) -> tuple[tuple[Job, ...], dict[str, str]]:
+    """Return the jobs with the settings of this host, and the stored secrets that they now name, with their values.
+
+    As under cron, a command gets `zone`, the time zone of the host, whatever CRON_TZ says.
+    """
     changed, secrets = [], {}
     settings_of = cache(cron_settings)
     for job in jobs:
@@ -51,7 +57,8 @@ def with_settings_of_this_host(jobs: Iterable[Job], host: str) -> tuple[tuple[Jo
             if _is_secret(name, value, is_private=settings.is_private):
                 env[name] = {"secret": _secret_name(host, job.get("user", ""), name)}
                 secrets[env[name]["secret"]] = value
-        more: Job = {"limits": settings.limits} if settings.limits else {}
+        env = ({} if zone == "UTC" else {"TZ": zone}) | env
+        more: Job = {"cron_settings": settings.limits} if settings.limits else {}
         # With `cwd`, a host that lacks the home fails the run, instead of running `find . -delete` in another folder.
         if user and "HOME" not in env and user.pw_dir.startswith("/") and os.path.isdir(user.pw_dir):
             env["HOME"] = more["cwd"] = user.pw_dir
@@ -64,13 +71,17 @@ def store_secrets(options: Options, jobs: Iterable[Job], secrets: Mapping[str, s
     from peercron.formats.api import secrets as api
 
     named = {
-        (job.get("namespace", DEFAULT_NAMESPACE), value["secret"])
+        (job.get("namespace", DEFAULT_NAMESPACE), value["secret"], variable)
         for job in jobs
-        for value in job.get("env", {}).values()
+        for variable, value in job.get("env", {}).items()
         if isinstance(value, dict)
     }
-    for namespace, name in sorted(named):
-        options.call(api.PUT, api.SecretBody(secrets[name]), name_parameters("secret", f"{namespace}/{name}"))
+    for namespace, name, variable in sorted(named):
+        try:
+            options.call(api.PUT, api.SecretBody(secrets[name]), name_parameters("secret", f"{namespace}/{name}"))
+        except Refused as error:
+            what = f"the variable {variable} of this host looks secret, and cannot be stored: {error.message}"
+            raise Refused(error.code, f"{what}; or set {variable} in the crontab") from None
 
 
 def account_of(name: str) -> struct_passwd | None:

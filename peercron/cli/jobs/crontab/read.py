@@ -84,7 +84,7 @@ def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int], *, is
     """
     from peercron.cli.jobs.crontab import Options, convert
     from peercron.cli.jobs.crontab.crontab_users import user_of_copy
-    from peercron.cli.jobs.crontab.host_settings import with_settings_of_this_host, with_time_zone
+    from peercron.cli.jobs.crontab.host_settings import with_settings_of_their_node, with_settings_of_this_host
     from peercron.cli.jobs.crontab.reimport import Source, host_for_all
     from peercron.system.host.timezone import HostTimezone, host_timezone
 
@@ -110,11 +110,11 @@ def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int], *, is
         notify=tuple(dict.fromkeys(about["notify"])),
     )
     report, secrets = convert(text, options, names), dict[str, str]()
-    if not about["on_all"]:  # otherwise each host gives its own settings
-        jobs, secrets = (
-            with_settings_of_this_host(report.jobs, host) if host == socket.gethostname() else (report.jobs, {})
-        )
-        report = replace(report, jobs=with_time_zone(jobs, zone.name))
+    if host == socket.gethostname() and not about["on_all"]:
+        jobs, secrets = with_settings_of_this_host(report.jobs, host, zone.name)
+    else:
+        jobs = with_settings_of_their_node(report.jobs, "" if about["on_all"] else about["timezone"] or "")
+    report = replace(report, jobs=jobs)
     return CrontabFile(file, report, Source(host, user, str(path)), kind, zone.name, zone.reason, secrets)
 
 

@@ -40,13 +40,17 @@ def test_a_job_gets_the_settings_of_its_host_below_those_of_the_crontab(shell, t
         "TZ": "Europe/Berlin",
         "HOME": home,
     }
-    assert (job["cwd"], job["limits"], job["timezone"]) == (home, "nofile=9000:", "Asia/Tokyo")
+    assert (job["cwd"], job["cron_settings"], job["timezone"]) == (home, "nofile=9000:", "Asia/Tokyo")
 
 
 @pytest.mark.parametrize(("option", "more"), [("--host=other", {"TZ": "Europe/Berlin"}), ("--on-all", {})])
 def test_the_crontab_of_other_hosts_gets_nothing_of_this_one(shell, tab, option, more):
     job = job_of(shell, tab, "--user", "root", "--tz", "Europe/Berlin", option)
-    assert (job["env"], "cwd" in job, "limits" in job) == ({"OWN": "tab", "CRON_TZ": "Asia/Tokyo"} | more, False, False)
+    assert (job["env"], "cwd" in job, job["cron_settings"]) == (
+        {"OWN": "tab", "CRON_TZ": "Asia/Tokyo"} | more,
+        False,
+        "host",
+    )
 
 
 @pytest.mark.parametrize(
@@ -73,6 +77,13 @@ def test_a_secret_of_the_host_is_stored_encrypted_and_shown_nowhere(shell, tab, 
     secret = job["env"][name]["secret"]
     assert decrypt([OLD], ciphertext_of(shell.node.state, "default", secret), namespace="default", name=secret) == value
     assert ", 0 changed" in shell.ok("crontab", "import", tab, "--apply")
+
+
+def test_a_cluster_that_cannot_store_the_secret_gets_no_job(shell, tab, etc):
+    (etc / "environment").write_text(f"https_proxy={PROXY}\n")
+    result = shell("crontab", "import", tab, "--apply")
+    assert (result.exit_code != 0, shell.node.state.jobs, "tulip" in result.output) == (True, {}, False)
+    assert "https_proxy" in result.stderr
 
 
 def install(etc, user, text="OWN=tab\nCRON_TZ=Asia/Tokyo\n@reboot start\n@daily backup\n"):
