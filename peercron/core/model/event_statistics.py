@@ -130,6 +130,13 @@ class Statistics:
         """Count a retry. `ended`: the attempt before the retry."""
         self.retries[ended.state.value] += 1
 
+    def moved(self, old: str, new: str) -> None:
+        """Let the statistics of a job follow it to its new key."""
+        if old in self.paused:
+            self.paused[new] = self.paused.pop(old)
+        if (runs := self.runs.pop(_split(old), None)) is not None:
+            self.runs.setdefault(_split(new), Counter()).update(runs)
+
     def leased(self, lease: Lease, more: int) -> None:
         """Count a lease that has begun (`more` = 1) or ended (`more` = -1)."""
         self.leases[lease.kind.value] += more

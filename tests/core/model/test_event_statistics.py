@@ -15,7 +15,7 @@ from peercron.core.apply.slots.ledger import CLUSTER_PAUSED, PAUSED
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.cluster_pause import PauseCluster
-from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.jobs import DeleteJob, MoveJob, PauseJob, ResumeJob
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.commands.members import ExpireSession
 from peercron.core.commands.runs import PlaceRun, RunJob
@@ -160,6 +160,16 @@ def test_each_skipped_step_behind_a_failure_is_counted_as_upstream() -> None:
     run_id = str(done(state, RunJob("default/a")).value)
     finish(state, run_id, AttemptState.FAILED, NOW)
     assert dict(statistics.slots_without_run) == {("skipped", "upstream"): 3}
+
+
+def test_a_moved_job_takes_its_statistics_along() -> None:
+    """The old name of an imported job may show a password."""
+    state, statistics = counted()
+    done(state, RunJob(put(state, "old").key))
+    finish(state, next(iter(state.runs)), AttemptState.SUCCEEDED, NOW)
+    done(state, PauseJob("default/old"))
+    done(state, MoveJob("default/old", "default", "new"))
+    assert (statistics.runs, [*statistics.paused]) == ({("default", "new"): {"succeeded": 1}}, ["default/new"])
 
 
 def test_jobs_beyond_the_limit_are_counted_together_and_a_deleted_one_makes_room() -> None:

@@ -72,6 +72,8 @@ def move_keys(state: ClusterState, moves: Moves) -> None:
         for uid in state.followers.get(new, ()):
             if job.key in (outcomes := state.joins.get(uid, {})):
                 outcomes[new] = outcomes.pop(job.key)
+        if state.statistics is not None:
+            state.statistics.moved(job.key, new)
         if state.unwritten is not None:
             state.unwritten.append(JobMove(state.now_ms, job.uid, job.key, new))
         if state.event_log is not None and state.event_log.job_events is not None:
