@@ -26,7 +26,7 @@ from peercron.formats.jobspec.hidden_values import with_hidden_passwords
 from peercron.system.net.address import is_ip_address
 
 if TYPE_CHECKING:
-    from peercron.cli.jobs.crontab.read import CrontabFile
+    from peercron.cli.jobs.crontab.conversion import Report
 
 Row = Mapping[str, Any]
 _OLD_SCHEME = CRONTAB_OWNER
@@ -155,6 +155,16 @@ class Adoption:
     kept: Mapping[str, str]
 
 
+class Crontab(Protocol):
+    """A converted crontab and its origin."""
+
+    @property
+    def report(self) -> Report: ...
+
+    @property
+    def source(self) -> Source: ...
+
+
 class History(Protocol):
     """The kept revisions of the cluster's jobs."""
 
@@ -165,7 +175,7 @@ class History(Protocol):
         """Yield the definitions that a job had before each change of its command or its user."""
 
 
-def adopt(crontabs: Mapping[str, CrontabFile], existing: Sequence[Row], history: History) -> dict[str, Adoption]:
+def adopt(crontabs: Mapping[str, Crontab], existing: Sequence[Row], history: History) -> dict[str, Adoption]:
     """Match the lines of crontabs with the jobs of earlier imports. Both the crontabs and the result are by owner.
 
     A line has the job with its user and command, and so keeps its name, history and pause. A name alone proves nothing,
@@ -204,13 +214,13 @@ def _as_job(job: dict[str, Any], row: Row) -> dict[str, Any]:
     return job | {"name": row["name"]} | ({"namespace": _namespace(row)} if is_elsewhere else {})
 
 
-def _may_be_of(row: Row, crontab: CrontabFile, owner: str) -> bool:
+def _may_be_of(row: Row, crontab: Crontab, owner: str) -> bool:
     """Return whether a job may come from an earlier import of this file."""
     nodes = next((job.get("nodes") for job in crontab.report.jobs), None)
     return row.get("owner") == owner or (crontab.source.may_have_had(row.get("owner", "")) and _may_run_on(row, nodes))
 
 
-def _own_jobs(crontab: CrontabFile, owner: str, free: dict[str, Row], history: History) -> dict[int, Row]:
+def _own_jobs(crontab: Crontab, owner: str, free: dict[str, Row], history: History) -> dict[int, Row]:
     """Take from `free` the jobs of earlier imports of this file that have a line's command. Returns them by line."""
     by_work: dict[_Work, list[Row]] = {}
     for row in free.values():
@@ -229,7 +239,7 @@ def _own_jobs(crontab: CrontabFile, owner: str, free: dict[str, Row], history: H
     return found
 
 
-def _add_jobs_by_name(found: dict[int, Row], crontab: CrontabFile, free: dict[str, Row], history: History) -> None:
+def _add_jobs_by_name(found: dict[int, Row], crontab: Crontab, free: dict[str, Row], history: History) -> None:
     """Take from `free` the jobs that have a line's name, and have or once had its command.
 
     Such a job comes from another file of the same host and user, or somebody has edited it or copied it into a file.
