@@ -93,6 +93,7 @@ nav:
       - Exact rules:
           - reference/schedule-rules.md
           - reference/run-rules.md
+          - reference/crontab-rules.md
           - reference/http-job-rules.md
           - reference/output-rules.md
           - reference/file-rules.md

@@ -21,7 +21,7 @@ CRONTAB = PAGES["README.md"].partition("| tee ann.crontab\n")[2].partition("a$ "
 #: The program of each line. It fails when the file `fail` exists.
 PROGRAM = '#!/bin/sh\necho "$(id -un) ${0##*/}" >> ~/ran\n! test -e ~/fail\n'
 SET_UP = """useradd -m ann && cd /home/ann && mkdir bin && cat > bin/backup && chmod +x bin/backup &&
-for name in send-orders sync-stock weekly-report; do cp bin/backup bin/$name; done"""
+for name in send-orders upload; do cp bin/backup bin/$name; done"""
 
 
 def test_a_crontab_runs_on_three_hosts_and_alerts_by_mail_after_its_own_host_is_cut_off(site: Site, tmp_path: Path):
