@@ -69,6 +69,7 @@ COMPATIBILITY: dict[str, set[str]] = {
         "worker.info.level < _level_to_run(definition)",
     },
     "core/queries/runs/packed_runs.py": {"level_of_field(field) > 2"},
+    "cli/jobs/crontab/apply.py": {"(row.get('level') or level) < level", "facts.status['level'] < level"},
     "core/validation/members.py": {"info.level < 1"},
     "http_api/parsing/newer_keys.py": {"state.level < JOB_KEYS['shared_data'].since"},
     "formats/wire/snapshot_parts_reader.py": {"state.level > LEVEL"},
