@@ -145,7 +145,7 @@ def test_a_crontab_means_the_same_with_a_mark_and_with_any_line_end(encoding: st
     lines = ("# täglich", 'NAME="Grüße"', "@daily echo $NAME", "")
     result = call("import", "--tz", "UTC", "--host", "web1", "--of-user", "-", stdin=end.join(lines).encode(encoding))
     (job,) = tomllib.loads(result.stdout)["jobs"]
-    assert (job["shell"], job["env"]) == ("echo $NAME", {"NAME": "Grüße"})
+    assert (job["shell"], job["env"]) == ("echo $NAME", {"TZ": "UTC", "NAME": "Grüße"})
 
 
 @pytest.mark.parametrize("typed", ["php", "./php", "../cron.d/php", "/{folder}/php", "../link"])
