@@ -27,6 +27,9 @@ PROMISES = {
         "tests/e2e/test_hung_node.py::test_processes_of_a_hung_node_are_dead_before_the_next_attempt_starts",
         "tests/e2e/test_worker_process.py::test_a_run_without_lost_after_is_dead_before_it_moves",
     ),
+    "Jobs that [stay together](placement.md#keep-jobs-together) never run on two nodes at once.": (
+        "tests/e2e/test_imported_crontab.py::test_lines_with_one_flock_never_run_at_once_and_move_together",
+    ),
     "An acknowledged write survives a power failure.": (
         "tests/e2e/test_crash.py::test_killing_all_nodes_at_once_loses_no_acknowledged_write",
         "tests/e2e/test_power_cuts.py",

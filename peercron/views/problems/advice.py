@@ -100,7 +100,7 @@ def _advice(state: ClusterState, problem: ListedProblem, since_ms: int) -> Advic
 
 
 def look_at_error_output(run_id: str) -> Look:
-    return Look(run=run_id, note='if it is harmless, add 2>&1 to the command, or put MAILTO="" above the line')
+    return Look(run=run_id, note="if it is harmless, begin the command with `exec 2>&1;`")
 
 
 def repair_of_alert(state: ClusterState, kind: ProblemKind, subject: str, now_ms: int) -> SuggestedRepair | None:

@@ -29,8 +29,8 @@ _WITHOUT_OPERATORS = str.maketrans(dict.fromkeys(";&|()/", "_"))
 _SKIPPED = re.compile(r"(?<![^\s;&|(`])(?=(?:sudo|env|nice|time)(?:\s|$))")
 #: Programs that prepare the work, or decide whether it starts. They name only a line that has no others.
 _PREPARING = re.compile(
-    r"cd|command|conda|date|dirname|echo|eval|exit|export|false|hostname|mkdir|nvm|pgrep|printf|pushd|set|sleep|source"
-    r"|test|true|ulimit|umask|unset|workon"
+    r"cd|command|conda|date|dirname|echo|eval|exec|exit|export|false|hostname|mkdir|nvm|pgrep|printf|pushd|set|sleep"
+    r"|source|test|trap|true|ulimit|umask|unset|wait|workon"
 )
 _KEYWORDS = frozenset({"case", "done", "esac", "fi", "for"})
 _SCRIPT = re.compile(r"[\w./~${}-]+\.(?:js|php|pl|py|rb|sh)")

@@ -36,6 +36,7 @@ def name(line: str, host: str = "web1", user: str = "ann") -> str:
         ("$PYTHON /srv/manage.py tidy", "manage-py"),
         ("java -Xmx1g -jar /srv/bill.jar", "bill-jar"),
         ("cd /srv && echo still alive", "echo"),
+        ("exec 2>&1; tunnel & trap 'kill $!' EXIT; backup; wait", "tunnel-backup"),
         ("a | b | c | d", "a-b-c"),
         ("./备份.sh", "line"),
         ("((", "line"),

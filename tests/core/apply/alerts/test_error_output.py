@@ -78,7 +78,7 @@ def test_the_message_names_job_node_and_error_but_not_the_command(shop: Shop) ->
     assert event["payload"]["source"] == "a"
     texts = [message.subjects[0].text(with_output=False), json.dumps(event), json.dumps(webhook.body_of(message))]
     for text in (message.text, *texts):
-        assert all(part in text for part in (DENIED, "the run on a ", "2>&1", "MAILTO="))
+        assert all(part in text for part in (DENIED, "the run on a ", "exec 2>&1;"))
         assert not any(part in text for part in ("tulip", "\x1b", "0f0f"))
 
 
