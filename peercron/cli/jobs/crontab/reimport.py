@@ -209,9 +209,14 @@ def with_free_name(job: dict[str, Any], used: set[str]) -> dict[str, Any]:
     return named
 
 
+#: A line cannot say these. Without `background` or `timeout`, a run that needs the key would never end.
+_KEPT_KEYS = ("name", "background", "timeout")
+
+
 def _as_job(job: dict[str, Any], row: Row) -> dict[str, Any]:
     is_elsewhere = _namespace(row) != _namespace(job)
-    return job | {"name": row["name"]} | ({"namespace": _namespace(row)} if is_elsewhere else {})
+    kept = {key: row[key] for key in _KEPT_KEYS if key in row}
+    return job | kept | ({"namespace": _namespace(row)} if is_elsewhere else {})
 
 
 def _may_be_of(row: Row, crontab: Crontab, owner: str) -> bool:

@@ -103,6 +103,23 @@ def test_a_line_keeps_the_job_whose_command_was_edited_in_the_cluster(shell: She
     assert commands(shell) == before
 
 
+@pytest.mark.parametrize("is_printed", [False, True])
+@pytest.mark.parametrize(("key", "value"), [("background", "kill"), ("background", "keep"), ("timeout", "1h")])
+def test_a_job_keeps_the_keys_without_which_its_run_never_ends(
+    shell: Shell, monkeypatch, key: str, value: str, is_printed: bool
+) -> None:
+    import_text(shell, "0 1 * * * tunnel & backup.sh\n")
+    monkeypatch.setattr("click.edit", lambda text, **_: text.replace("\nshell =", f'\n{key} = "{value}"\nshell ='))
+    shell.ok("job", "edit", *uids(shell), "--yes")
+    edited = "0 2 * * * tunnel & backup.sh\n"
+    if is_printed:
+        shell.ok("apply", "-f", "-", stdin=shell.ok(*FLAGS, stdin=edited))
+    else:
+        import_text(shell, edited)
+    (job,) = shell.json("job", "list")
+    assert (job["schedule"], job.get(key)) == ("0 2 * * *", value)
+
+
 def test_the_job_of_another_line_is_not_taken_from_another_file(shell: Shell) -> None:
     import_text(shell, FIRST, "--owner", "other")
     assert "take over" not in import_text(shell, SECOND)
