@@ -42,6 +42,8 @@ def why_it_waits(state: ClusterState, definition: Definition) -> str:
     node = colocation_node(state, definition)
     if node is None or not (reason := ineligibility(state, definition, node)):
         return coded("together_unplaced", definition.together_on)
+    if node.info.id in state.drained and (run := run_that_holds(state, colocation_key(definition), "")):
+        reason = coded("together_drains", run.job_key)
     return coded("together_waits", definition.together_on, node.info.name, reason)
 
 

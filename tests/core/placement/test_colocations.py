@@ -224,6 +224,14 @@ def test_a_drained_node_is_left_as_soon_as_its_runs_have_ended():
     assert hosts.where("upload") == "a"
 
 
+def test_a_run_that_waits_for_a_drain_names_the_job_that_holds_it_up():
+    hosts = Hosts()
+    hosts.run()
+    hosts.do(DrainMember("id-b", True))
+    hosts.run("upload")
+    assert "dump still runs there" in words(hosts.newest("upload").reason)
+
+
 def test_the_stand_in_suits_all_jobs():
     hosts = Hosts()
     hosts.add("upload", nodes=("b", "c"))
