@@ -9,13 +9,13 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.one_off_jobs import is_one_off
-from peercron.core.model.task_kinds import without_script_name
+from peercron.core.model.task_kinds import is_crontab_line, without_script_name
 from peercron.core.names import CRONTAB_OWNER, short_name
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.owners import absent_teams, own_moves, pruned_owners
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec
-from peercron.previews.job_files.crontab_lines import parted_lines
+from peercron.previews.job_files.crontab_lines import command_of_line, parted_lines
 from peercron.previews.job_files.revert_preview import owners_of_deleted_jobs
 from peercron.system.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.views.name_lists import first_names
@@ -77,12 +77,15 @@ async def _twins(
             for table in (of_anybody, of_owners) if old.owner in owners else (of_anybody,):
                 table.setdefault(_task_of(old), job)
             if old.owner.startswith(CRONTAB_OWNER):
-                imported[old.task, old.trigger, old.nodes, old.workers] = job
+                for work in (old.task, command_of_line(old.task)):
+                    imported[work, old.trigger, old.nodes, old.workers] = job
     async for path, spec in iterate_cooperatively(new.items() if of_anybody else ()):
         now = spec.definition
         twin = (of_owners if now.owner else of_anybody).get(_task_of(now))
         if twin is None and not now.owner.startswith(CRONTAB_OWNER):
-            twin = imported.get((now.task, now.trigger, now.nodes, now.workers))
+            # Two imports of a line may differ in the settings of its host.
+            work = command_of_line(now.task) if is_crontab_line(now.task) else now.task
+            twin = imported.get((work, now.trigger, now.nodes, now.workers))
         if twin is not None:
             name, owner = short_name(twin.key), twin.definition.owner
             is_movable = owner in ("", now.owner)

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
-from peercron.core.model.task_kinds import CommandTask, is_crontab_line
+from peercron.core.model.task_kinds import CommandTask, Task, is_crontab_line
 from peercron.core.names import CRONTAB_OWNER, short_name
 from peercron.errors import Problem
 from peercron.formats.jobspec.parse import JobSpec
@@ -44,7 +44,10 @@ async def parted_lines(state: ClusterState, specs: Sequence[JobSpec]) -> list[Pr
     return problems
 
 
+def command_of_line(task: Task) -> object:
+    """Return the part of a task that stands in a line of a crontab, or None if it is no command."""
+    return (task.user, task.shell, task.argv) if isinstance(task, CommandTask) else None
+
+
 def _line_of(definition: Definition) -> object:
-    if not isinstance(task := definition.task, CommandTask):
-        return None
-    return definition.owner, definition.namespace, task.user, task.shell, task.argv
+    return definition.owner, definition.namespace, command_of_line(definition.task)

@@ -134,9 +134,17 @@ def test_a_printed_file_that_doubles_the_job_of_an_edited_line_is_refused_with_a
     import_into(shell, tab)
     tab.write_text(f"0 7 * * * first\n{SECOND}")
     import_into(shell, tab)
-    printed = shell.ok("crontab", "import", str(tab), "--owner", "git", "--host", "web1", "--user", "ann")
+    printed = shell.ok("crontab", "import", str(tab), "--owner=git", "--tz=UTC", "--host=web1", "--user=ann")
     ((new, old),) = re.findall(
         r"(?s)(first-\w+).*?apply the job as (\S+), with", shell("plan", "-f", "-", stdin=printed).output
     )
     shell.ok("apply", "-f", "-", stdin=printed.replace(new, old))
     assert [job["owner"] for job in shell.json("job", "list")] == ["git", "git"]
+
+
+def test_a_printed_line_with_other_settings_of_its_host_does_not_double_its_job(shell: Shell, tab: Path) -> None:
+    for text in (FIRST, "0 7 * * * first\n"):
+        tab.write_text(text)
+        import_into(shell, tab)
+    printed = shell.ok("crontab", "import", str(tab), "--owner=git", "--host=web1", "--user=ann")
+    assert "both would run" in shell("apply", "-f", "-", stdin=printed).output
