@@ -12,10 +12,11 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Run
-from peercron.core.placement.eligibility import ineligibility
+from peercron.core.placement.eligibility import ineligibility, is_candidate
 from peercron.core.placement.result import Choice
 from peercron.core.queries.nodes.member_names_and_sessions import find_node, name_of
-from peercron.core.reasons import coded
+from peercron.core.queries.pools.capacity import has_room_for
+from peercron.core.reasons import code_of, coded
 
 
 def colocation_key(definition: Definition | None) -> str:
@@ -32,9 +33,22 @@ def colocation_node(state: ClusterState, definition: Definition) -> Member | Non
 def online_node(state: ClusterState, definition: Definition, run: Run) -> list[Member]:
     """Return the node of the job's colocation if it can take the run now, and else no node."""
     node = colocation_node(state, definition)
-    if node is None or ineligibility(state, definition, node) or (state.stage is not None and state.stage.ending):
+    if node is None or (state.stage is not None and state.stage.ending):
+        return []
+    if ineligibility(state, definition, node) and not _still_drains(state, definition, run, node):
         return []
     return [node] if find_node(state, run.member) in (None, node) else []
+
+
+def _still_drains(state: ClusterState, definition: Definition, run: Run, node: Member) -> bool:
+    """Return whether only a drain keeps the run from its node, which the jobs cannot leave yet.
+
+    The node then takes the run. Otherwise one long run would cost all other jobs their slots.
+    """
+    if code_of(ineligibility(state, definition, node)) != "drained" or not is_candidate(state, definition, node):
+        return False
+    is_held = run_that_holds(state, colocation_key(definition), "") is not None
+    return is_held and bool(node.processes) and has_room_for(state, run.id, node.info.id)
 
 
 def why_it_waits(state: ClusterState, definition: Definition) -> str:
@@ -42,8 +56,6 @@ def why_it_waits(state: ClusterState, definition: Definition) -> str:
     node = colocation_node(state, definition)
     if node is None or not (reason := ineligibility(state, definition, node)):
         return coded("together_unplaced", definition.together_on)
-    if node.info.id in state.drained and (run := run_that_holds(state, colocation_key(definition), "")):
-        reason = coded("together_drains", run.job_key)
     return coded("together_waits", definition.together_on, node.info.name, reason)
 
 

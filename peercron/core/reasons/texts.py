@@ -101,7 +101,6 @@ TEXTS: Final[dict[str, str]] = {
     "together_at_home": "the node of all jobs that stay together on {0}",
     "together_stand_in": "stands in for {1}, for all jobs that stay together on {0}",
     "together_waits": "the jobs that stay together on {0} have not left node {1} yet ({2})",
-    "together_drains": "the node is drained, but job {0} still runs there",
     "together_unplaced": "the jobs that stay together on {0} have no node that suits all of them yet",
     "together_busy": "job {0} still runs on {1}, and the jobs that stay together move only when none of them runs",
     "standby_stand_in": "stands in for {0} in this run only",

@@ -215,21 +215,14 @@ def test_failback_by_hand_takes_all_jobs_back():
     assert hosts.run("upload") == "b"
 
 
-def test_a_drained_node_is_left_as_soon_as_its_runs_have_ended():
+def test_a_drained_node_keeps_the_jobs_only_while_one_of_them_runs():
+    """Otherwise a long backup would cost all other jobs their slots."""
     hosts = Hosts()
     hosts.run()
     hosts.do(DrainMember("id-b", True))
-    assert hosts.run("upload") == ""
+    assert hosts.run_once("upload") == "b"
     hosts.end(name="dump")
-    assert hosts.where("upload") == "a"
-
-
-def test_a_run_that_waits_for_a_drain_names_the_job_that_holds_it_up():
-    hosts = Hosts()
-    hosts.run()
-    hosts.do(DrainMember("id-b", True))
-    hosts.run("upload")
-    assert "dump still runs there" in words(hosts.newest("upload").reason)
+    assert hosts.run("upload") == "a"
 
 
 def test_the_stand_in_suits_all_jobs():
@@ -260,7 +253,7 @@ def test_the_run_of_a_job_that_has_left_still_holds_the_others():
     hosts = Hosts()
     hosts.run()
     hosts.add("dump", together_on="", mode=Mode.SINGLE)
-    hosts.do(DrainMember("id-b", True))
+    hosts.add("upload", nodes=("a", "c"))
     assert hosts.run("upload") == ""
     hosts.end(name="dump")
     assert hosts.where("upload") == "a"
