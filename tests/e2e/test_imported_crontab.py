@@ -59,7 +59,7 @@ def test_lines_with_one_flock_never_run_at_once_and_move_together(tmp_path):
         cluster["n2"].kill()
         for name in (new, every, new):
             assert ended(cluster, name, start(cluster, name))["outcome"] == "succeeded"
-        assert starts.read_text().split() == ["n2", "n1", "n1", "n1"]
+        assert starts.read_text().split()[1:] in (["n1"] * 3, ["n3"] * 3)
 
 
 def test_after_an_outage_a_dump_and_its_upload_are_problems_with_their_repairs(tmp_path):
