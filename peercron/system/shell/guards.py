@@ -76,7 +76,7 @@ _EXIT: Final = lazy_pattern(r"exit(?: (?:\$\{…\}\?|([0-9]{1,3})))?")
 
 
 class _Next(Enum):
-    """What follows an answer. A number in its place says that the shell exits with that code at once."""
+    """The sequel of an answer. A number in its place says that the shell exits with that code at once."""
 
     #: The shell ends with the exit code of the answer, and runs nothing more.
     END = auto()

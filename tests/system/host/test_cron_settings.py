@@ -1,4 +1,4 @@
-"""What the cron of a host gives to a line. The values for Debian 12 are those that its cron gave with these files."""
+"""A line gets the settings of its host. The values for Debian 12 are those that its cron gave with these files."""
 
 from __future__ import annotations
 
