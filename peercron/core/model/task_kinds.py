@@ -218,7 +218,8 @@ Task = CommandTask | HttpTask | ClassTask | TcpTask | ApplicationTask
 
 
 #: A line of a crontab exits with this code if its guard says "not now"; see `system.shell.guards`.
-NOT_NOW_EXIT_CODE: Final = 237
+#: The work behind a guard must not use it, so it lies between the codes that conventions give to failures.
+NOT_NOW_EXIT_CODE: Final = 119
 
 
 #: As `cron_settings`: the line gets the variables, umask and limits that the cron of the running host would give it.

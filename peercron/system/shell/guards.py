@@ -3,8 +3,8 @@
 A guard is a command that only answers a question, or a lock that is busy. It counts if no work stands before it, if
 one answer leads to work, and if the other one leads to a failure of the line with no further command:
 
-    [ -e flag ] && report   becomes   { [ -e flag ] || exit $(($?==1?237:$?)); } && report
-    flock -n lock report    becomes   flock -E 237 -n lock report
+    [ -e flag ] && report   becomes   { [ -e flag ] || exit $(($?==1?119:$?)); } && report
+    flock -n lock report    becomes   flock -E 119 -n lock report
 
 The additions have no word but `exit`, because `pgrep -f` and `ps` see the line. All else stays as it is.
 """
@@ -96,7 +96,7 @@ def with_guards(argv: Sequence[str], *, changes_flock: bool = True) -> list[str]
     Returns any other command as it is. Without `changes_flock`, flock is no guard; see `flock_takes_exit_code`.
 
     >>> with_guards(["/bin/sh", "-c", "cd /srv && nice flock -n lock report"])
-    ['/bin/sh', '-c', 'cd /srv && nice flock -E 237 -n lock report']
+    ['/bin/sh', '-c', 'cd /srv && nice flock -E 119 -n lock report']
     """
     words = list(argv)
     if (at := _place_of_line(words)) and len(words[at]) <= LINE_CHARS_MAX:

@@ -1,10 +1,12 @@
 """A guard that says "not now" gives its line one exit code, and changes nothing else. Real shells run both lines."""
 
+import errno
 import fcntl
 import os
 import random
 import re
 import shutil
+import signal
 import subprocess
 from collections import Counter
 from typing import NamedTuple
@@ -76,6 +78,17 @@ def host(request, tmp_path):
     with (host.home / "busy").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield host
+
+
+def test_no_common_failure_of_the_work_looks_like_a_guard():
+    of_conventions = {
+        "small codes, sysexits.h, curl and daemontools": range(114),
+        "shells and timeout": range(124, 128),
+        "signals": [128 + number for number in range(1, signal.NSIG)],
+        "negative errno": [256 - number for number in errno.errorcode],
+        "HTTP statuses": [status % 256 for status in range(400, 600)],
+    }
+    assert [name for name, codes in of_conventions.items() if NOT_NOW_EXIT_CODE in codes] == []
 
 
 #: Each question with the answer yes, with the answer no, and with an error.
